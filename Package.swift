@@ -403,7 +403,9 @@ let suites: [Target] = [
         ["CoveyHistories", "CoveyTesting", "CoveyModel", "CoveySystem", "CoveyVMM", "CoveyGuardProtocol", subprocess]
             // The report reads the test bundle. Otherwise this would compile the tests again after every change.
             + (measuresCoverage ? ["covey"] : []),
-        exclude: ["Backups", "Docker", "Firecracker", "Sandboxes", "Internet", "Images", "Manual/follow.py"]),
+        exclude: [
+            "Backups", "Docker", "Firecracker", "Sandboxes", "Internet", "Images", "Manual/follow.py", "Services",
+        ]),
 ]
 
 // What `Benchmarks/run` measures without a command line. No product needs it.

@@ -132,6 +132,18 @@ END
     chmod +x $directory/keepalived
 }
 
+# Unpacks WireGuard's tools and its userspace implementation, which works without the kernel module.
+need_wireguard() {
+    local directory=.build/wireguard
+    [ -e $directory/usr/bin/wireguard-go ] && [ -e $directory/usr/bin/wg-quick ] && return
+    say "download WireGuard"
+    mkdir -p $directory
+    apt-cache show wireguard-go >/dev/null 2>&1 || apt-get update -qq
+    (cd $directory && apt-get -qq -o APT::Sandbox::User=root download wireguard-go wireguard-tools &&
+        for file in *.deb; do dpkg-deb -x "$file" . && rm "$file" || exit; done) ||
+        fail "WireGuard could not be downloaded" "apt-get update"
+}
+
 need_backup_servers() { need_python_tools backups 'moto[server]==5.2.1' asyncssh==2.21.0; }
 
 need_sandbox_clients() { need_python_tools sandboxes e2b==2.68.0 e2b-code-interpreter==2.11.15 mcp==2.4.1; }

@@ -119,6 +119,7 @@ import Testing
         let lines = try readText("docs/reference/stack.md").split(separator: "\n")
         let section = lines.drop { $0 != "## \(kind.rawValue)" }.dropFirst().prefix { !$0.hasPrefix("## ") }
         let keys = section.filter { $0.hasPrefix("| `") }.map { String($0.dropFirst(3).prefix { $0 != "`" }) }
-        #expect(keys == kind.fields.map(\.name))
+        let inherited = kind == .services ? StackKind.machines.fields.map(\.name) : []
+        #expect(keys + inherited == kind.fields.map(\.name))
     }
 }

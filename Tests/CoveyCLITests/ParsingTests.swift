@@ -60,6 +60,9 @@ import Testing
         ["snapshot", "import", "one.snapshot", "two"],
         ["pool", "ls"], ["pool", "create", "ci", "--from", "one", "--size", "3"], ["pool", "set", "ci", "--size", "5"],
         ["pool", "inspect", "ci"], ["pool", "rm", "ci"],
+        ["service", "create", "--name", "web", "--replicas", "3", "app:1"], ["service", "update", "web", "--force"],
+        ["service", "rollback", "web"], ["service", "ls"], ["service", "inspect", "web"], ["service", "logs", "web"],
+        ["service", "rm", "web"], ["cluster", "rebalance", "--dry-run"],
         ["network", "ls"], ["vm", "connections", "a"], ["secret", "ls"], ["secret", "create", "a"],
         ["secret", "set", "a"], ["secret", "inspect", "a"], ["secret", "rm", "a"], ["secret", "rotate-key"],
         ["network", "create", "web"], ["network", "set", "web", "--isolated"],
@@ -121,6 +124,7 @@ import Testing
                 [
                     "vm", "image", "kernel", "volume", "network", "node", "registry", "operation", "config", "system",
                     "workspace", "snapshot", "pool", "cluster", "tenant", "quota", "audit", "context", "auth", "token",
+                    "service",
                     "role", "task", "docker", "e2b", "backup", "secret",
                 ]
                 .contains(

@@ -33,6 +33,8 @@ struct FiguresTests {
             ListeningSockets.parse(udp6, .udp).map { "\($0.address) \($0.port) \($0.inode)" }
                 == ["fe80::216:3eff:1234:56fe 546 21", "::1 53 22"])
         #expect(ListeningSockets.parse("", .tcp).isEmpty)
+        let clients = ["01", "08", "06"].map { "\n 4: 0200010A:0050 0300010A:D431 \($0) 0:0 00:0 0 0 0 815 1" }
+        #expect(ListeningSockets.connections(tcp + clients.joined()) == [80: 2])
     }
 
     @Test("memory and load are read, and a file that says less is none")

@@ -182,6 +182,7 @@ final class SimulatedFleet: Fleet {
         records.images = try await repositories.images.list().items
         records.kernels = try await repositories.kernels.list().items
         records.snapshots = try await repositories.snapshots.list().items
+        records.services = try await repositories.services.list().items
         records.pools = try await repositories.pools.list().items
         if withOperations { records.operations = try await repositories.operations.list().items }
         return records

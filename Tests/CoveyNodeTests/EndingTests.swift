@@ -45,7 +45,7 @@ import Testing
         "VMRemoveCommand": .forcedRemoval, "MachineRun": .forcedRemoval, "VMKillCommand": .kill, "VMStopCommand": .stop,
         "VMRestartCommand": .stop, "ContainerRoutes": .forcedRemoval, "LifecycleRoutes": .stop,
         "Sandbox+Life": .stop, "ControlCall": .forcedRemoval, "Sandboxes": .forcedRemoval,
-        "TemplateStart": .forcedRemoval,
+        "TemplateStart": .forcedRemoval, "ServiceActions": .stop,
         // The VM of a verification or of a failed restore is deleted with its volumes.
         "BackupRestore": .powerOff,
         // Copies of a snapshot or a fork.
@@ -54,7 +54,7 @@ import Testing
         "MachineActions": nil, "UnboundMachines": nil, "MachineCloning": nil, "VMPruneCommand": nil,
         "RestoreCorrection+Machines": nil, "MachineClaims": nil,
         // Other resources.
-        "Volumes": nil, "Snapshots": nil, "Tasks": nil,
+        "Volumes": nil, "Snapshots": nil, "Tasks": nil, "ServicesService": nil,
     ]
 
     @Test("all code that asks for the end of a VM has a row")

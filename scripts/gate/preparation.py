@@ -14,11 +14,12 @@ from gate.slots import command
 # The steps of scripts/prepare-tests, each with the tests that need it.
 STEPS = {
     "packages": r"^(?!Covey(Control|Daemon|Docker|E2B|Model|OIDC|Stacks|Store)Tests)",
-    "web": r"\.(Web\w+|OpenAPIConformance|\w*Availability|RealSoftware|LongFirecracker(Feature)?)Tests/",
+    "web": r"\.(Web\w+|OpenAPIConformance|\w*Availability|RealSoftware|LongService|LongFirecracker(Feature)?)Tests/",
     "monitoring": r"\.(Availability|Batch)Tests/",
     "sandboxes": r"\.(Long|LongFirecracker)?SandboxTests/",
     "backups": r"\.LongBackupTests/",
     "keepalived": r"\.LongAddressTests/",
+    "wireguard": r"\.LongServiceTests/wireGuard",
     "previous": r"\.Long(Cluster)?UpgradeTests/",
     "debs": r"\.Long(KVM|Package)Tests/",
 }

@@ -54,6 +54,9 @@ package struct NameTable: Sendable {
     /// Interfaces by tenant and machine's name.
     private var machines: [String: [String: [Entry]]] = [:]
     private var byAlias: [String: [Entry]] = [:]
+    private let serviceNames: [MachineID: String]
+    /// The interfaces of ready replicas, by `TENANT/SERVICE`.
+    private var services: [String: [Entry]] = [:]
     /// The networks of each VM, which asks about all of them through its first.
     private var memberships: [MachineID: Set<NetworkID>] = [:]
     private var byAddress: [IPAddress: [Entry]] = [:]
@@ -64,6 +67,7 @@ package struct NameTable: Sendable {
     /// Makes the table of a state.
     package init(_ state: NameState = NameState()) {
         networks = Dictionary(state.networks.map { ($0.id, $0) }) { first, _ in first }
+        serviceNames = state.services
         replace([], with: state.interfaces)
     }
 
@@ -80,6 +84,7 @@ package struct NameTable: Sendable {
                 if sources[interface.network]?[address] == interface.key { sources[interface.network]?[address] = nil }
             }
             byInterface[interface.key] = nil
+            if let name = serviceNames[interface.key.machine] { remove(from: &services["\(interface.tenant)/\(name)"]) }
             for alias in interface.dnsAliases { remove(from: &byAlias[alias]) }
             memberships[interface.key.machine]?.remove(interface.network)
             if memberships[interface.key.machine] == [] { memberships[interface.key.machine] = nil }
@@ -92,6 +97,9 @@ package struct NameTable: Sendable {
                 addresses: addresses)
             machines[interface.tenant, default: [:]][interface.name.lowercased(), default: []].append(entry)
             for alias in interface.dnsAliases { byAlias[alias, default: []].append(entry) }
+            if let name = serviceNames[interface.key.machine] {
+                services["\(interface.tenant)/\(name)", default: []].append(entry)
+            }
             memberships[interface.key.machine, default: []].insert(interface.network)
             for address in addresses {
                 byAddress[address, default: []].append(entry)
@@ -191,7 +199,9 @@ package struct NameTable: Sendable {
     /// The addresses of a machine that an asker sees: those on the asker's own network where there are any. Nil where it
     /// sees none.
     private func seen(_ name: String, _ tenant: String, _ asker: Asker) -> [IPAddress]? {
-        guard let entries = machines[tenant]?[name]?.filter({ sees(asker, $0) }) else { return nil }
+        // Most clients use the first address.
+        let replicas = services.isEmpty ? nil : services["\(tenant)/\(name)"]?.shuffled()
+        guard let entries = (replicas ?? machines[tenant]?[name])?.filter({ sees(asker, $0) }) else { return nil }
         let near = entries.filter { $0.network == asker.network }
         let seen = near.isEmpty ? entries : near
         return seen.isEmpty ? nil : seen.flatMap(\.addresses)

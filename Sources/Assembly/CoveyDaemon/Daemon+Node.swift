@@ -7,6 +7,7 @@ internal import CoveyFirecracker
 internal import CoveyGuardClient
 internal import CoveyGuestChannel
 internal import CoveyGuestProtocol
+internal import CoveyHostNetwork
 internal import CoveyModel
 internal import CoveyNetwork
 internal import CoveyNode
@@ -86,6 +87,7 @@ extension Daemon {
         machineHost.reserve = paths.reserve
         machineHost.diskLeft = { try [paths.machines, paths.volumes].map(freeSpace).reduce(ByteCount(.max), min) }
         machineHost.settings.address = address
+        if address != nil { machineHost.probeNodes = LivenessProbe().answering }
         machineHost.fetcher = peers.map { ArtifactDownloads(into: shelf, from: $0) }
         machineHost.peers = peers.map { PeerMachines($0, repositories: repositories) }
         machineHost.heartbeat = peers == nil ? nil : makeHeartbeat(of: identity.node, repositories, guardClient)

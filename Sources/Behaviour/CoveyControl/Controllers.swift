@@ -59,6 +59,10 @@ package struct Controllers: Sendable {
             group.addTask {
                 try await TaskController(repositories, node: node, now: now, clock: clock, logger: logger).run()
             }
+            group.addTask {
+                var services = ServiceController(repositories, node: node, clock: clock, logger: logger)
+                try await services.run()
+            }
             if isShared {
                 group.addTask { try await assignVoters(repositories.nodes) }
                 group.addTask {
@@ -73,6 +77,7 @@ package struct Controllers: Sendable {
                     try await repositories.operations.prune()
                     try await repositories.events.prune()
                     try await repositories.networks.sweep()
+                    try await repositories.clusterPorts.pruneWithdrawals()
                 }
             }
             defer { group.cancelAll() }

@@ -60,6 +60,7 @@ extension ListeningPort {
         out.put(3, UInt64(port))
         out.put(4, program)
         out.put(5, signed: pid.map(Int64.init))
+        out.put(6, signed: connections.map(Int64.init))
     }
 
     init(_ fields: FieldReader) throws(FrameFault) {
@@ -73,5 +74,6 @@ extension ListeningPort {
         self.init(
             transport: transport, address: try fields.address(2), port: port, program: fields.plainText(4),
             pid: try fields.signed32(5))
+        connections = try fields.signed32(6).map(Int.init)
     }
 }

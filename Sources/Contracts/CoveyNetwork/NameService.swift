@@ -21,6 +21,8 @@ package struct NameState: Hashable, Sendable {
     package var networks: [HostedNetwork]
     /// The machines that have a name: ones that run, and ones that do not, whose addresses are theirs still.
     package var interfaces: [HostedInterface]
+    /// The service whose name leads to each VM.
+    package var services: [MachineID: String] = [:]
 
     /// Makes names.
     package init(networks: [HostedNetwork] = [], interfaces: [HostedInterface] = []) {

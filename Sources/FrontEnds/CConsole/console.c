@@ -139,6 +139,9 @@ static const covey_text_file files[] = {
     {"views/quotas.js", (const char *)(const unsigned char[]){
 #embed "console/views/quotas.js" suffix(, 0)
     }},
+    {"views/services.js", (const char *)(const unsigned char[]){
+#embed "console/views/services.js" suffix(, 0)
+    }},
     {"views/snapshots.js", (const char *)(const unsigned char[]){
 #embed "console/views/snapshots.js" suffix(, 0)
     }},
@@ -168,6 +171,9 @@ static const covey_text_file files[] = {
     }},
     {"views/vm-files.js", (const char *)(const unsigned char[]){
 #embed "console/views/vm-files.js" suffix(, 0)
+    }},
+    {"views/vm-kernel.js", (const char *)(const unsigned char[]){
+#embed "console/views/vm-kernel.js" suffix(, 0)
     }},
     {"views/vm-state.js", (const char *)(const unsigned char[]){
 #embed "console/views/vm-state.js" suffix(, 0)

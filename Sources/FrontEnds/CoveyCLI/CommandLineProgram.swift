@@ -125,7 +125,7 @@ struct RootCommand: AsyncParsableCommand {
                     subcommands: [
                         VMCommand.self, ImageCommand.self, KernelCommand.self, RegistryCommand.self, VolumeCommand.self,
                         NetworkCommand.self, SnapshotCommand.self, BackupCommand.self, PoolCommand.self,
-                        TaskCommand.self, WorkspaceCommand.self, SecretCommand.self,
+                        TaskCommand.self, WorkspaceCommand.self, SecretCommand.self, ServiceCommand.self,
                     ]),
                 CommandGroup(name: "Stack", subcommands: [ApplyCommand.self, ExportCommand.self]),
                 CommandGroup(name: "Cluster", subcommands: [ClusterCommand.self, NodeCommand.self]),

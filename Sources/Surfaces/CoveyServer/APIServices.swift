@@ -45,7 +45,8 @@ package enum APIServices {
         MonitoringService.self,
         NetworkService.self,
         NodeService.self, OperationService.self, PoolService.self, RegistryService.self, RoleService.self,
-        SecretService.self, ShellService.self, SnapshotService.self, StreamService.self, SystemService.self,
+        SecretService.self, ServicesService.self, ShellService.self, SnapshotService.self, StreamService.self,
+        SystemService.self,
         TaskService.self,
         TenantService.self, TokenService.self, VolumeService.self,
     ]

@@ -1,4 +1,4 @@
-internal import CoveyModel
+package import CoveyModel
 
 extension StackField {
     static let ofNetworks = [
@@ -35,6 +35,22 @@ extension StackField {
     ]
 
     static let ofMachines = MachineField.all.map(\.key)
+    static let ofServices = serviceSettings + ofMachines
+
+    /// The keys of a service whose change replaces no replica.
+    package static let serviceSettings = [
+        StackField(
+            "replicas", .number(0...Int64(ServiceSpec.mostReplicas)), "3", about: "Number of replicas (default: 1)."),
+        time("minReady", .seconds(10), about: "How long a new replica must stay ready before an old one leaves."),
+        time("progressDeadline", .seconds(300), about: "How long a new replica may take to get ready."),
+        time("drainTimeout", .seconds(30), about: "How long an old replica may keep its connections."),
+    ]
+
+    private static func time(_ name: String, _ standard: Duration, about: String) -> StackField {
+        StackField(name, .text(), standard.text, standard: .text(standard.text), about: about) {
+            Duration(text: $0).map { [$0.text] }
+        }
+    }
 
     /// Networks and volumes keep the labels that they were created with.
     private static let fixedLabels = StackField("labels", .map, "tier: web", isFixed: true, about: "Labels.")

@@ -29,7 +29,10 @@ package struct StackFile {
                 for (key, value) in try map(value, word) {
                     let resource = try resource(kind, key, value)
                     resources.append(resource)
-                    if kind == .machines { machines[resource.name] = Machine(name: key, fields: value) }
+                    guard kind.isWorkload else { continue }
+                    guard machines.updateValue(Machine(name: key, fields: value), forKey: resource.name) == nil else {
+                        throw refusal(key, "\(resource.name) is both a VM and a service", remedy: "rename one of them")
+                    }
                 }
             } else if !word.hasPrefix("x-") {
                 throw refusal(
@@ -89,6 +92,7 @@ package struct StackFile {
         let name = try string(key, "a name")
         let singular = kind.singular
         do {
+            if kind == .services { try ReplicatedService.check(name: name) }
             if kind == .images { try Names.checkImage(name) } else { try Names.check(name, kind: singular) }
         } catch {
             throw refusal(key, error.message, remedy: error.remedy ?? "")
@@ -255,16 +259,16 @@ package struct StackFile {
     private func ordered(
         _ resources: [StackResource], _ machines: [String: Machine]
     ) throws(CoveyError) -> [StackResource] {
-        let names = Set(resources.filter { $0.kind == .machines }.map(\.name))
+        let names = Set(resources.filter(\.kind.isWorkload).map(\.name))
         var done: Set<String> = []
-        var result = resources.filter { $0.kind != .machines }
-        var waiting = resources.filter { $0.kind == .machines }
+        var result = resources.filter { !$0.kind.isWorkload }
+        var waiting = resources.filter(\.kind.isWorkload)
         for machine in waiting {
             for name in machine.after where !names.contains(name) {
                 throw refusal(
                     machines[machine.name]?.place(of: name),
                     "vm \(machine.name) waits for \(name), which is not in the stack",
-                    remedy: "after can only list VMs from the same file")
+                    remedy: "after can only list VMs and services from the same file")
             }
         }
         while !waiting.isEmpty {

@@ -4,7 +4,8 @@ internal import CoveyModel
 enum StackHint {
     /// Keys of Compose files and names of options, with the key that a stack has instead.
     private static let synonyms = [
-        "services": "machines", "vms": "machines", "name": "stack", "environment": "env", "depends_on": "after",
+        "deploy": "replicas", "scale": "replicas", "vms": "machines", "name": "stack", "environment": "env",
+        "depends_on": "after",
         "mem_limit": "memory", "working_dir": "workdir", "healthcheck": "health", "publish": "ports", "cmd": "args",
         "env_file": "envFile", "shm_size": "shmSize", "stop_grace_period": "stopTimeout",
     ]

@@ -2,7 +2,7 @@ package import CoveyModel
 
 /// What a stack may hold, in the order in which it is made.
 package enum StackKind: String, CaseIterable, Sendable {
-    case networks, volumes, images, machines
+    case networks, volumes, images, machines, services
 
     /// One of them, as errors and plans say.
     package var singular: String {
@@ -11,6 +11,7 @@ package enum StackKind: String, CaseIterable, Sendable {
         case .volumes: "volume"
         case .images: "image"
         case .machines: "machine"
+        case .services: "service"
         }
     }
 
@@ -21,8 +22,12 @@ package enum StackKind: String, CaseIterable, Sendable {
         case .volumes: StackField.ofVolumes
         case .images: StackField.ofImages
         case .machines: StackField.ofMachines
+        case .services: StackField.ofServices
         }
     }
+
+    /// Whether it runs VMs, and can wait for others that do.
+    var isWorkload: Bool { self == .machines || self == .services }
 
     /// The field of a name.
     package func field(_ name: String) -> StackField? { fields.first { $0.name == name } }

@@ -98,7 +98,8 @@ package struct StackPlan: Hashable, Sendable {
                 !field.isFulfilled(wanted, by: existing.fields[field.name])
             else { return nil }
             return StackStep.Difference(
-                field: field.name, from: existing.fields[field.name], to: wanted, isFixed: field.isFixed)
+                field: field.name, from: existing.fields[field.name], to: wanted,
+                isFixed: field.isFixed && declared.kind != .services)
         }
         for difference in differences { try checkGrowth(difference, of: what) }
         let fixed = differences.filter(\.isFixed)

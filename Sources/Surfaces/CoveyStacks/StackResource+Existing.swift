@@ -45,6 +45,16 @@ extension StackResource {
         unsaid = Self.unsaid(spec)
     }
 
+    /// The same for a service.
+    package init(_ service: ReplicatedService, entrypoint: [String] = []) {
+        self.init(service.template, entrypoint: entrypoint)
+        kind = .services
+        fields["replicas"] = .number(Int64(service.spec.replicas))
+        fields["minReady"] = .text(service.spec.minReady.text)
+        fields["progressDeadline"] = .text(service.spec.progressDeadline.text)
+        fields["drainTimeout"] = .text(service.spec.drainTimeout.text)
+    }
+
     private static func unsaid(_ spec: MachineSpec) -> [String] {
         var program = spec.program
         program?.arguments = []

@@ -8,7 +8,7 @@ extension Stack {
     package static func exported(_ name: String, _ resources: [StackResource]) -> (stack: Stack, notes: [String]) {
         var kept: [StackResource] = []
         var notes: [String] = []
-        let machines = resources.filter { $0.kind == .machines }
+        let machines = resources.filter(\.kind.isWorkload)
         let images = Set(machines.compactMap { $0.fields["image"]?.shown })
         for kind in StackKind.allCases {
             for var resource in resources where resource.kind == kind {
@@ -22,7 +22,7 @@ extension Stack {
                                 + "covey image export")
                         continue
                     }
-                case .machines:
+                case .machines, .services:
                     resource.dropChosen()
                     if !resource.unsaid.isEmpty {
                         let what = resource.unsaid.joined(separator: ", ")

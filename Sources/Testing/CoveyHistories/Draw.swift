@@ -49,7 +49,9 @@ struct Draw {
     mutating func machine(_ phases: MachinePhase..., where matches: (VirtualMachine) -> Bool = { _ in true }) throws
         -> VirtualMachine
     {
-        let fitting = records.machines.filter { (phases.isEmpty || phases.contains($0.status.phase)) && matches($0) }
+        let fitting = records.machines.filter {
+            $0.spec.service == nil && (phases.isEmpty || phases.contains($0.status.phase)) && matches($0)
+        }
         return try reachable(fitting.sorted { $0.metadata.name < $1.metadata.name }, on: \.status.node)
     }
 
@@ -65,7 +67,7 @@ struct Draw {
 
     /// The name of a new VM.
     mutating func newMachine() throws -> String {
-        try require(records.machines.count(where: { $0.spec.pool == nil }) < 5)
+        try require(records.machines.count(where: { $0.spec.pool == nil && $0.spec.service == nil }) < 5)
         return name("vm")
     }
 

@@ -109,6 +109,8 @@ package struct Records: Sendable {
     /// The pools.
     package var pools: [Pool] = []
 
+    /// The services.
+    package var services: [ReplicatedService] = []
     /// The operations. Only the end of a history looks at them.
     package var operations: [Operation] = []
 
@@ -145,6 +147,7 @@ package struct Violation: Error, Sendable {
         case readyIsTrue = "ready means that the bytes exist"
         case runningIsTrue = "running means that a VMM exists"
         case drainIsComplete = "a drain that succeeds leaves nothing, and nothing arrives after it"
+        case boundsReplicas = "without a fault, a service keeps its ready count, and has at most one extra replica"
         case removesLostNode = "a lost node can be removed, and its replicated VMs survive that"
         case recovers = "after the faults every daemon is up, every operation ends and every VM starts"
         case leaksNothing = "nothing leaks"

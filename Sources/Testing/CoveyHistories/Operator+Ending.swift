@@ -18,6 +18,7 @@ extension Operator {
         }
         for node in records.members { try await succeed("node", "set", node, "--overcommit", "memory=1") }
         for node in records.nodes where node.spec.cordoned { try await succeed("node", "uncordon", node.metadata.name) }
+        try await removeServices()
         try await awaitOperations()
         for machine in records.machines where machine.status.phase != .running && mustStart(machine) {
             try await succeed("vm", machine.status.phase == .paused ? "resume" : "start", machine.metadata.name)
@@ -36,6 +37,22 @@ extension Operator {
             _ = try await perform(Step(host: records.members[0], action: .covey(words + names, .nothing)))
         }
         try await eventually { try await $0.checkEmpty() }
+    }
+
+    /// One that needs no volume, and still has its image and kernel, must first get all its replicas.
+    private mutating func removeServices() async throws {
+        try await eventually { me in
+            for service in me.records.services where !service.isComplete {
+                let template = service.spec.current.machine
+                guard template.volumes.isEmpty, me.hasInputs(template) else { continue }
+                throw Violation(.recovers, "\(service.metadata.name) stays \(service.status)")
+            }
+        }
+        for service in records.services { try await deliver(["service", "rm", "-d", service.metadata.name]) }
+        try await eventually { me in
+            guard let service = me.records.services.first else { return }
+            throw Violation(.recovers, "\(service.metadata.name) cannot be deleted: \(service.status)")
+        }
     }
 
     private mutating func removeLostHost() async throws {
@@ -68,9 +85,15 @@ extension Operator {
 
     /// Whether all that a VM is made of is still owed.
     private func mustStart(_ machine: VirtualMachine) -> Bool {
-        let image = records.images.first { $0.metadata.id == machine.spec.imageID }?.metadata.name
-        let kernel = records.kernels.first { $0.metadata.id == machine.spec.kernelID }?.metadata.name
-        let parts = [image, kernel, machine.metadata.name] + machine.spec.volumes.map(\.volume)
+        ledger.isOwed(machine.metadata.name) && hasInputs(machine.spec)
+    }
+
+    private func hasInputs(_ spec: MachineSpec) -> Bool {
+        let image = records.images.first { $0.metadata.id == spec.imageID }?.metadata.name
+        let kernels = [spec.kernelID, spec.nextKernel?.id ?? spec.kernelID].map { id in
+            records.kernels.first { $0.metadata.id == id }?.metadata.name
+        }
+        let parts = [image] + kernels + spec.volumes.map(\.volume)
         return parts.allSatisfy { $0.map(ledger.isOwed) == true }
     }
 

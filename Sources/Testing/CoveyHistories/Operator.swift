@@ -9,6 +9,7 @@ struct Operator {
     private(set) var records = Records()
     var ledger = DataLedger()
     var moves = MoveCheck()
+    private var services = ServiceCheck()
     /// The records at the time of the backup; nil without one.
     private(set) var backedUp: Records?
     /// Whether something has happened that quarantines data.
@@ -123,6 +124,7 @@ struct Operator {
         guard state != hosts[host] else { return }
         try await fleet.apply(event, to: host)
         hosts[host] = state
+        if !state.isHealthy { services = ServiceCheck() }
         if event == .start { mayHaveLeaks = true }
         if [.killDaemon, .powerOff, .cut].contains(event), !isPlanned { ledger.crashed.insert(host) }
         if !hasQuorum { ledger.crashed.formUnion(hosts.filter(\.value.isOn).keys) }
@@ -132,6 +134,7 @@ struct Operator {
         if let violation = try fleet.violation() { throw violation }
         guard hasQuorum, let new = try await read() else { return false }
         if checksMoves { try moves.run(new, after: records, crashed: faulty) }
+        try services.run(new, isCalm: faulty.isEmpty && hosts.values.allSatisfy(\.isHealthy))
         ledger.observe(new, after: records)
         records = new
         for machine in records.machines where machine.status.phase == .running {

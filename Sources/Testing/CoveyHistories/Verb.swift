@@ -25,6 +25,8 @@ package struct Verb: Sendable {
     }
 
     /// Everything that a history is made of.
-    package static let all = [machines, copies, volumes, backups, artifacts, lifetimes, nodes, overlaps, faults]
-        .flatMap(\.self)
+    package static let all = [
+        machines, copies, volumes, backups, artifacts, lifetimes, services, nodes, overlaps, faults,
+    ]
+    .flatMap(\.self)
 }

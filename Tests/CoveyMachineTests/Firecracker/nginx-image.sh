@@ -1,5 +1,5 @@
 #!/bin/bash
-# Writes an OCI archive with Debian's nginx, which serves /site, and busybox: nginx-image.sh NGINX ARCHIVE
+# Writes an OCI archive with Debian's nginx, which serves /site, and busybox: nginx-image.sh NGINX ARCHIVE [COMMAND…]
 set -euo pipefail
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -29,5 +29,6 @@ tar -C "$root" -cf "$work/layer.tar" .
 umoci init --layout "$work/layout"
 umoci new --image "$work/layout:nginx"
 umoci raw add-layer --image "$work/layout:nginx" "$work/layer.tar"
-umoci config --image "$work/layout:nginx" --config.cmd nginx --config.env PATH=/bin --config.stopsignal SIGQUIT
+command=("${3:-nginx}" "${@:4}")
+umoci config --image "$work/layout:nginx" "${command[@]/#/--config.cmd=}" --config.env PATH=/bin --config.stopsignal SIGQUIT
 tar -C "$work/layout" -cf "$2" .

@@ -33,7 +33,7 @@ struct FormatTests {
         ["vm", "stats", "web"], ["vm", "create", "--dry-run", "busybox"], ["run", "--dry-run", "busybox"],
         ["vm", "ports", "web"], ["exec", "ls", "web"], ["image", "ls"], ["image", "inspect", "busybox"],
         ["image", "catalog"], ["kernel", "ls"], ["kernel", "catalog"], ["volume", "ls"], ["snapshot", "ls"],
-        ["pool", "ls"],
+        ["pool", "ls"], ["service", "ls"],
         ["network", "ls"], ["secret", "ls"], ["vm", "connections", "web"],
         ["node", "ls"], ["operation", "ls"], ["events"], ["system", "df"], ["version"], ["config", "show"],
         ["doctor", "--leaks"], ["image", "prune", "--dry-run"], ["vm", "prune", "--dry-run"], ["images"],
@@ -84,6 +84,8 @@ struct FormatTests {
         "volume import",
         "backup store add", "backup store rm", "backup create", "backup schedule", "backup inspect", "backup verify",
         "backup restore", "backup rm",
+        "service create", "service update", "service rollback", "service inspect", "service logs", "service rm",
+        "cluster rebalance",
     ]
 
     @Test("every verb is walked, here or elsewhere")
@@ -125,6 +127,7 @@ struct FormatTests {
         let groups = [
             "vm", "image", "kernel", "volume", "network", "snapshot", "pool", "node", "operation", "system", "registry",
             "config", "tenant", "quota", "audit", "context", "auth", "token", "role", "task", "backup", "secret",
+            "service",
         ]
         if arguments.starts(with: ["backup", "store"]) { return arguments.prefix(3).joined(separator: " ") }
         if groups.contains(arguments[0]) { return arguments.prefix(2).joined(separator: " ") }

@@ -10,7 +10,7 @@ struct FullDiskTests {
         "rm": ["-f", "chatty"], "pool rm": ["warm"], "snapshot rm": ["saved"], "task rm": ["done"],
         "vm rm": ["-f", "writer"], "vm prune": ["--force"], "volume rm": ["data"], "image rm": ["copy"],
         "image prune": [], "network rm": ["lan"], "token rm": ["key"], "role rm": ["few"], "tenant rm": ["team"],
-        "secret rm": ["api"], "kernel rm": [],
+        "secret rm": ["api"], "service rm": ["shop"], "kernel rm": [],
     ]
     /// Deleting verbs that free nothing on a single host's disk.
     private static let elsewhere = ["cluster token rm", "node rm", "context rm", "backup rm", "backup store rm"]
@@ -61,6 +61,7 @@ struct FullDiskTests {
             "snapshot create chatty saved", "pool create warm --from saved --size 1",
             "task run --name done --snapshot saved -- true", "vm create --name stopped --no-start busybox",
             "image register copy \(host.folder)/tree --init none --cmd /bin/sh",
+            "service create --name shop --replicas 0 busybox",
         ]
         for command in commands {
             let outcome = try await host.run(command.split(separator: " ").map(String.init), limit: .seconds(180))

@@ -84,6 +84,7 @@ final class RealFleet: Fleet {
             records.images = (try await read("image", "ls") as List<Image>).items
             records.kernels = (try await read("kernel", "ls") as List<Kernel>).items
             records.snapshots = (try await read("snapshot", "ls") as List<Snapshot>).items
+            records.services = (try await read("service", "ls") as List<ReplicatedService>).items
             records.pools = (try await read("pool", "ls") as List<Pool>).items
             if withOperations {
                 records.operations = (try await read("operation", "ls") as List<CoveyModel.Operation>).items

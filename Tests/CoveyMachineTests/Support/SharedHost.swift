@@ -69,7 +69,7 @@ struct SharedHost: Sendable {
     }
 
     private func clean(_ host: TestHost) async throws {
-        for kind in ["task", "pool", "vm", "snapshot", "volume", "image"] {
+        for kind in ["service", "task", "pool", "vm", "snapshot", "volume", "image"] {
             let remove: [String] = kind == "task" || kind == "vm" ? [kind, "rm", "-f"] : [kind, "rm"]
             // A removal can fail while the daemon still deletes the resource or its user.
             try await eventually("every \(kind) of the suite is deleted", within: .seconds(60)) {

@@ -30,7 +30,7 @@ struct EveryMethodTests {
     ])
     private static let workloads: Set = [
         "VirtualMachines", "Consoles", "Shells", "Streams", "Images", "Registries", "Catalogs", "Kernels", "Volumes",
-        "Snapshots", "Pools", "Networks", "Operations", "Events", "Tasks", "Backups", "Secrets",
+        "Snapshots", "Pools", "Networks", "Operations", "Events", "Tasks", "Backups", "Secrets", "Services",
     ]
     private static let forNodes = PeerService.declaration.rules.keys.map { $0.split(separator: "/").map(String.init) }
         .map {

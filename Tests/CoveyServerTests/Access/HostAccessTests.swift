@@ -1,6 +1,7 @@
 import CoveyClient
 import CoveyModel
 import CoveyRepositories
+import CoveyTesting
 import GRPCCore
 import GRPCNIOTransportHTTP2Posix
 import Testing
@@ -54,6 +55,14 @@ struct HostAccessTests {
         ("Snapshots/Restore", .uses(["name=job", "name=job&newName=restored"])),
         ("Snapshots/Replicate", .uses(["name=job&node=a"])),
         ("Pools/Create", .uses(["name=copy&snapshot=job&size=1"])),
+        ("Services/Update", .uses(["name=shop&force=true"])),
+        ("Services/Rollback", .uses(["name=shop"])),
+        (
+            "Services/Create",
+            .uses([#"{"name":"new","vm":{"image":"base","volumes":[{"volume":"of-task","path":"/v"}]}}"#])
+        ),
+        ("Services/Get Services/Delete", .manages("name=shop")),
+        ("Services/List Nodes/Rebalance", .unrelated),
         ("Pools/Resize", .uses(["name=job&size=1"])),
         ("Volumes/Snapshot", .uses(["name=of-vm&snapshot=copy", "name=of-task&snapshot=copy"])),
         (
@@ -193,6 +202,7 @@ struct HostAccessTests {
         if permission == "host-share:use" { spec.shares = [SharedFolder(hostPath: "/home/u", path: "/src")] }
         if permission == "host-port:use" { spec.ports = [PublishedPort(hostPort: 443, guestPort: 443)] }
         if permission == "host-driver:use" { spec.driver = .cloudHypervisor }
+        _ = try await repositories.services.create(.simulated("shop", of: spec, in: team), requestID: "service")
         spec.volumes = [try await addVolume("of-task", cluster)]
         _ = try await repositories.tasks.create(
             team, name: "job", spec: TaskSpec(program: Program(arguments: ["true"]), machine: spec), requestID: "task")

@@ -52,6 +52,8 @@ SEEDS = [
     ("POST /v1/vms", {"name": "seed", "image": "base", "noNetwork": True, "labels": {"a": "b"}, "program": PROGRAM}),
     ("PATCH /v1/vms/{name}", {"description": "text"}),
     ("POST /v1/vms/{name}/exec", {"command": ["cat"], "stdin": "text"}),
+    ("POST /v1/services", {"name": "shop", "settings": {"replicas": 0}, "vm": {"image": "base", "noNetwork": True}}),
+    ("PATCH /v1/services/{name}", {"force": True}),
     ("POST /v1/snapshots", {"name": "seed", "machine": "seed"}),
     ("POST /v1/pools", {"name": "seed", "snapshot": "seed", "size": 1}),
     (
@@ -68,7 +70,7 @@ SEEDS = [
 ]
 LISTS = "vms tasks volumes networks snapshots pools operations events images kernels nodes tenants tokens roles audit"
 LEFT_OUT = ("GET /v1/vms/{name}/file", "POST /v1/system/shutdown")
-NAMES = {"images": "base", "kernels": "base", "nodes": "a"}
+NAMES = {"images": "base", "kernels": "base", "nodes": "a", "services": "shop"}
 
 
 class Run:

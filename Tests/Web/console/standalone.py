@@ -18,6 +18,7 @@ from slow_registry import SlowRegistry
 
 WORKLOAD_VIEWS = [
     "Overview", "VMs", "Tasks", "Pools", "Images", "Volumes", "Networks", "Snapshots", "Backups", "Events", "Quotas",
+    "Services",
 ]
 
 
@@ -62,6 +63,21 @@ class Standalone(BrowserTest):
         expect(console.heading).to_have_text("Log in to Covey")
         console.load("/vms")
         expect(console.heading).to_have_text("Log in to Covey")
+
+    def test_a_service_is_rolled_back_and_deleted(self) -> None:
+        covey("service", "create", "--name", "shop", "--replicas", "0", "busybox")
+        self.addCleanup(covey, "service", "rm", "shop", check=False)
+        covey("service", "update", "shop", "--force")
+        console = self.logged_in()
+        console.go("Services")
+        console.choose("shop", "Scale")
+        console.submit({"Replicas": "0"})
+        console.choose("shop", "Roll back")
+        console.submit()
+        self.assertEqual(covey_json("service", "inspect", "shop")["spec"]["current"]["number"], 1)
+        console.choose("shop", "Delete")
+        console.submit()
+        expect(console.main).to_contain_text("No services yet")
 
     def test_a_vm_is_created_used_forked_and_deleted(self) -> None:
         console = self.logged_in()

@@ -3,7 +3,7 @@ package struct Permission: Hashable, Comparable, Sendable, CustomStringConvertib
     /// What is acted on.
     package enum Kind: String, Hashable, Sendable, CaseIterable {
         case vm, image, kernel, volume, network, snapshot, pool, operation, event, token, role, audit, tenant, node
-        case task
+        case task, service
         /// Backups, their stores and their schedules.
         case backup
         /// Secrets. Using one is giving it to a VM, or controlling a VM that has one.
@@ -29,7 +29,8 @@ package struct Permission: Hashable, Comparable, Sendable, CustomStringConvertib
 
         /// What a tenant runs.
         package static let workloads: [Kind] = [
-            .vm, .image, .kernel, .volume, .network, .snapshot, .pool, .task, .backup, .secret, .operation, .event,
+            .vm, .image, .kernel, .volume, .network, .snapshot, .pool, .task, .service, .backup, .secret, .operation,
+            .event,
         ]
 
         /// Whether it reaches beyond a tenant.

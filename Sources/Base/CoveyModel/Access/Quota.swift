@@ -1,6 +1,7 @@
 /// Something that a quota limits.
 package enum QuotaItem: String, Sendable, CaseIterable {
-    case vms, cpus, memory, disk, images, snapshots, networks, ports, storage, tasks, pools, volumes, vmsPerNode,
+    case vms, cpus, memory, disk, images, snapshots, networks, ports, storage, tasks, pools, volumes, services,
+        vmsPerNode,
         priority
 
     /// Whether a tenant's usage of it is a sum over its resources.
@@ -22,7 +23,7 @@ package struct Amounts: Hashable, Codable, Sendable, ExpressibleByDictionaryLite
     /// uids that all tenants share.
     package static let defaultQuota: Amounts = [
         .vms: 256, .cpus: 512, .memory: 512 << 30, .disk: 4 << 40, .images: 200, .snapshots: 500, .networks: 16,
-        .ports: 256, .storage: 100 << 30, .tasks: 20_000, .pools: 32, .volumes: 256,
+        .ports: 256, .storage: 100 << 30, .tasks: 20_000, .pools: 32, .volumes: 256, .services: 64,
     ]
 
     /// By the items' names.

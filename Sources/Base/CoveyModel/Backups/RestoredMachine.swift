@@ -9,13 +9,14 @@ package struct RestoredMachine: Sendable {
         let original = manifest.machine
         let spec = original.spec
         // A copy beside the original must not take its place in a stack, or its DNS names.
-        let isReplacement = name == original.metadata.name
+        let isReplacement = name == original.metadata.name && spec.service == nil
         request = MachineRequest(settingsOf: spec)
         request.name = name
         request.noStart = true
         request.disk = manifest.contents.rootDisk
         request.labels = isReplacement ? original.metadata.labels : original.metadata.copiedLabels
         request.labels[Pool.label] = nil
+        request.labels[ReplicatedService.label] = nil
         // The root disk has them, perhaps changed since.
         if original.status.hasFiles == true { request.files = [] }
         request.networks = spec.networks.map { old in
@@ -31,6 +32,10 @@ package struct RestoredMachine: Sendable {
         if request.placement.strategy == .manual { request.placement.strategy = nil }
 
         notes = spec.omittedFromBackups.map { "a backup does not have \($0)" }
+        if let service = spec.service, !request.clusterPorts.isEmpty {
+            note(unpublished: request.clusterPorts, because: "they belong to service \(service.name)")
+            request.clusterPorts = []
+        }
         if spec.runtime?.dockerSocket != nil { notes.append("the Docker socket is not restored") }
         if spec.kernelSharing?.targets.isEmpty == false { notes.append("it joins no other container's namespace") }
         if spec.isHighlyAvailable, !isInCluster { notes.append("failover is off, since this host is in no cluster") }

@@ -60,4 +60,6 @@ package struct ConditionType: RawRepresentable, Hashable, Codable, Sendable, Exp
     package static let diskMissing: Self = "DiskMissing"
     /// Says why a running VM gets no file events from one of its shares.
     package static let shareEvents: Self = "ShareEvents"
+    /// True once a replica that leaves its service has no open connections.
+    package static let drained: Self = "Drained"
 }

@@ -18,6 +18,8 @@ package struct MachineChange: Hashable, Sendable {
     package var networks: [NetworkAttachment]?
     /// The VMM of a stopped VM.
     package var driver: DriverChoice?
+    /// The kernel of its next boot. The daemon resolves the name.
+    package var kernel: String?
     /// Virtual CPUs.
     package var cpus: Int?
     /// Memory.
@@ -60,12 +62,14 @@ package struct MachineChange: Hashable, Sendable {
     ///   - machine: Of it spec and labels are changed.
     ///   - image: The size of its image, below which no disk goes; nil where not known.
     ///   - volumes: So many volumes a machine has at most.
+    ///   - kernel: What ``kernel`` has resolved to.
     /// - Throws: ``ErrorCode/notFound`` for a port that is not published, a volume that it has not;
     ///   ``ErrorCode/invalid`` for what no machine can have, such as a smaller disk; ``ErrorCode/conflict`` for a path
     ///   that is taken; ``ErrorCode/exhausted`` for too many volumes.
     package func apply(
-        to machine: inout VirtualMachine, image: ByteCount? = nil, volumes limit: Int
+        to machine: inout VirtualMachine, image: ByteCount? = nil, volumes limit: Int, kernel: KernelChoice? = nil
     ) throws(CoveyError) {
+        if let kernel { machine.spec.chooseKernel(kernel) }
         // The change applies to all that the VM has declared. What was unclaimed stays so.
         let before = machine.spec
         machine.spec.claimAll()
@@ -188,6 +192,7 @@ extension MachineChange {
         }
         if networks == [] { parts.append("on none") }
         if let driver { parts.append("driver \(driver.rawValue)") }
+        if let kernel { parts.append("kernel \(kernel)") }
         if let cpus { parts.append("cpus \(cpus)") }
         if let memory { parts.append("memory \(memory)") }
         if let disk { parts.append("disk \(disk)") }

@@ -62,6 +62,7 @@ package struct MachineChangePlan: Hashable, Sendable {
         self.live = live
         name = old.metadata.name
         addDriver(old.spec, new.spec)
+        addKernel(old.spec, new.spec)
         addHardware(old.spec, new.spec, image)
         addVolumes(old.spec.volumes, new.spec.volumes)
         addNetworks(old.spec, new.spec)
@@ -116,6 +117,16 @@ package struct MachineChangePlan: Hashable, Sendable {
             moment = (.refused, "the driver can only be changed while the VM is stopped")
         }
         add("driver", shown(old), shown(new), moment)
+    }
+
+    private mutating func addKernel(_ old: MachineSpec, _ new: MachineSpec) {
+        guard old.nextKernel != new.nextKernel else { return }
+        let waits = new.nextKernel != nil
+        fields.append(
+            FieldChange(
+                field: "kernel", from: old.nextKernel?.name ?? old.kernel, to: new.nextKernel?.name ?? new.kernel,
+                applies: waits ? .nextStart : .now,
+                reason: waits ? "it needs a boot; saved memory keeps its kernel" : nil))
     }
 
     private mutating func addHardware(_ old: MachineSpec, _ new: MachineSpec, _ image: ByteCount?) {

@@ -70,6 +70,7 @@ extension VirtualMachine {
         }
         let wanted = MachineShape(spec)
         var fields: [String] = []
+        if spec.nextKernel != nil { fields.append("kernel") }
         if shape.cpus != wanted.cpus { fields.append("cpus") }
         if shape.memory != wanted.memory { fields.append("memory") }
         if shape.disk != wanted.disk { fields.append("disk") }

@@ -10,6 +10,8 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     package var kernel: String?
     /// The kernel that was chosen.
     package var kernelID: KernelID?
+    /// The kernel that replaces it at the next boot.
+    package var nextKernel: KernelChoice?
     /// Virtual CPUs.
     package var cpus: Int
     /// Memory.
@@ -114,6 +116,8 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     package var migration: MigrationRequest?
     /// The attempt that it runs. Such a VM starts once, and is deleted when it has stopped.
     package var task: TaskAssignment?
+    /// The service that it is a replica of.
+    package var service: ServiceMembership?
     /// The exec that is the command of a VM from a pool. With ``removeWhenStopped``, its exit deletes the VM.
     package var commandExec: String?
     /// CPU time that the VMM may use; nil is no limit.

@@ -10,6 +10,8 @@ package struct ListeningPort: Hashable, Comparable, Codable, Sendable {
     package var program: String?
     /// Its pid in the machine; nil where it cannot be seen.
     package var pid: Int32?
+    /// Its open TCP connections from outside the VM; nil is none. It is not part of the API.
+    package var connections: Int?
 
     /// Makes one.
     package init(

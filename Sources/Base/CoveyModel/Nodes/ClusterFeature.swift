@@ -27,6 +27,8 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case sharedKernels = "shared-kernels"
     /// Secrets, header rules, and egress rules for HTTP methods and paths.
     case secrets
+    /// Services, and changing a VM's kernel.
+    case services
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

@@ -87,6 +87,8 @@ package struct DrainStep: Hashable, Codable, Sendable {
     package var tenant: String
     /// The node that it moves to; nil if it cannot move.
     package var node: String?
+    /// The node that it leaves in a rebalance.
+    package var source: String?
     /// Whether it has arrived there.
     package var moved = false
     /// Why it stays.

@@ -39,6 +39,7 @@ package struct MachineClone: Hashable, Sendable {
         spec.backups = nil
         spec.pool = nil
         spec.task = nil
+        spec.service = nil
         spec.commandExec = nil
         spec.startsCold = false
         spec.startRequest = 0
@@ -111,8 +112,9 @@ extension Metadata<VirtualMachine> {
 }
 
 extension [String: String] {
-    /// These labels without those that make a resource part of a stack or a Compose project.
+    /// These labels without those that make a resource part of a stack, a service or a Compose project.
     package var withoutOwners: [String: String] {
-        filter { $0.key != Metadata<VirtualMachine>.stackLabel && !$0.key.hasPrefix("com.docker.compose.") }
+        let owners = [Metadata<VirtualMachine>.stackLabel, ReplicatedService.label]
+        return filter { !owners.contains($0.key) && !$0.key.hasPrefix("com.docker.compose.") }
     }
 }

@@ -169,6 +169,7 @@ extension MachineSpec {
         spec.wanted = .running
         spec.startRequest = 1
         spec.files = []
+        if request.isSnapshot { spec.nextKernel = nil }
         if request.ttlFromStart, let ttl = request.ttlMilliseconds {
             spec.pendingTTL = PendingTTL(.milliseconds(ttl), action: spec.onExpiry)
         }

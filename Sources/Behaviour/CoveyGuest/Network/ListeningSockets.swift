@@ -20,22 +20,44 @@ enum ListeningSockets {
     /// All of them, by port, with their programs; at most ``ListeningPort/mostInGuest``.
     static func all() -> [ListeningPort] {
         var entries: [Entry] = []
+        var open: [UInt16: Int] = [:]
         for (name, transport) in [
             ("tcp", TransportProtocol.tcp), ("tcp6", .tcp), ("udp", .udp), ("udp6", .udp),
         ] {
             // A kernel without IPv6 has half of them.
             guard let bytes = try? readFile("/proc/net/\(name)", limit: 16 << 20) else { continue }
-            entries += parse(String(decoding: bytes, as: UTF8.self), transport)
+            let table = String(decoding: bytes, as: UTF8.self)
+            entries += parse(table, transport)
+            if transport == .tcp { open.merge(connections(table), uniquingKeysWith: +) }
         }
         entries.sort { ($0.port, $0.transport.rawValue, $0.address) < ($1.port, $1.transport.rawValue, $1.address) }
         let shown = entries.prefix(ListeningPort.mostInGuest)
         let owners = owners(of: Set(shown.map(\.inode)))
         return shown.map { entry in
             let pid = owners[entry.inode]
-            return ListeningPort(
+            var port = ListeningPort(
                 transport: entry.transport, address: entry.address, port: entry.port,
                 program: pid.flatMap { try? readText("/proc/\($0)/comm").trimmed }, pid: pid)
+            if entry.transport == .tcp { port.connections = open[entry.port] }
+            return port
         }
+    }
+
+    /// Counts, by local port, the TCP connections from other hosts that may still have data to send.
+    static func connections(_ table: String) -> [UInt16: Int] {
+        // FIN_WAIT2, TIME_WAIT, CLOSE and LISTEN.
+        let finished: Set<Substring> = ["05", "06", "07", "0A"]
+        var counts: [UInt16: Int] = [:]
+        for line in table.split(separator: "\n").dropFirst() {
+            let fields = line.split(separator: " ", maxSplits: 4)
+            guard fields.count > 3, !finished.contains(fields[3]) else { continue }
+            let local = fields[1].split(separator: ":")
+            guard local.count == 2, !fields[2].hasPrefix(local[0]), let port = UInt16(local[1], radix: 16) else {
+                continue
+            }
+            counts[port, default: 0] += 1
+        }
+        return counts
     }
 
     /// The sockets of a table that wait for somebody: TCP ones that listen, UDP ones that are bound and not connected.

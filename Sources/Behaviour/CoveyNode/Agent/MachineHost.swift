@@ -63,6 +63,8 @@ package struct MachineHost: Sendable {
     package var proxy: (any EgressProxy)?
     /// What feeds the VMs' logs of connections.
     package var connections: [any ConnectionSource] = []
+    /// Returns those of some nodes whose daemons answer within a moment. Nil relies on heartbeats alone.
+    package var probeNodes: (@Sendable (Set<NodeAddress>) async throws -> Set<NodeAddress>)?
     /// Time.
     package var clock: NodeClock
     /// Where tests let the agent die.

@@ -56,7 +56,8 @@ final class NodeServices: Sendable {
         }
         networks = NetworkController(
             node, repositories: repositories, machines: machines, host: host.network,
-            names: host.names, egress: egress, connections: ConnectionLogs(node: node, sources: host.connections))
+            names: host.names, egress: egress, connections: ConnectionLogs(node: node, sources: host.connections),
+            probe: host.probeNodes)
         volumeDisks = VolumeDisks(node, records: repositories.volumes, library: host.volumes, gate: volumeGate)
         layers = DiskLayers(node, disks: host.disks, images: host.images)
         templates = Templates(node, memories: host.memories, disks: host.disks, layers: layers)
@@ -89,7 +90,8 @@ final class NodeServices: Sendable {
             node, repositories: repositories, images: host.images, kernels: host.kernels, builder: builder,
             spool: spool, copies: artifactCopies, fetcher: host.fetcher)
         incoming = IncomingCopies(
-            node, machines: machines, nodes: repositories.nodes, artifacts: artifacts, drivers: drivers)
+            node, machines: machines, nodes: repositories.nodes, artifacts: artifacts, drivers: drivers,
+            templates: defaultTemplates)
         copyGuests = CopyGuests(
             CopyGuestLauncher(
                 node, machines: machines, artifacts: artifacts, volumes: volumeDisks, gate: volumeGate, loans: loans,

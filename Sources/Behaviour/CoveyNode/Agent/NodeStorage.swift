@@ -40,7 +40,7 @@ package struct NodeStorage: Sendable {
     }
 
     private func kernelUsage(_ machines: [VirtualMachine], _ isKnown: Bool) async throws -> DiskUsage {
-        let used = Set(machines.compactMap(\.spec.kernelID))
+        let used = Set(machines.compactMap(\.spec.kernelID) + machines.compactMap(\.spec.nextKernel?.id))
         let named = Set(try await repositories.images.list().items.compactMap(\.spec.kernel))
         var usage = DiskUsage(kind: .kernels)
         for kernel in try await repositories.kernels.list().items {

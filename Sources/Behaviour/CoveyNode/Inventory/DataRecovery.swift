@@ -58,6 +58,8 @@ struct DataRecovery: Sendable {
         if data.entry.suffix.isEmpty { try await requireUnused(by: old) }
         try await requireImage(spec.imageID)
         (spec.source, spec.volumes, spec.placement, spec.startAtBoot) = (nil, [], nil, false)
+        spec.service = nil
+        spec.nextKernel = nil
         if let kernel = spec.kernelID, try await ifFound({ try await repositories.kernels.get(kernel) }) == nil {
             guard let standard = try await repositories.kernels.getDefault(tenant) else {
                 throw CoveyError(.conflict, "its kernel has no record", remedy: "first recover kernel:\(kernel)")

@@ -66,6 +66,7 @@ extension MachineWorker {
             EscalationHook(vm: vm, peers: host.peers),
             templateStart,
             ClusterPortHook(vm: vm),
+            DrainHook(vm),
             DiskCopyHook(vm: vm, copies: services.diskCopies),
         ]
         let departure = Departure(

@@ -14,10 +14,15 @@ final class IncomingCopies: Sendable {
     private let nodes: Nodes
     private let artifacts: LocalArtifacts
     private let drivers: Drivers
+    private let templates: DefaultTemplates
     private let turns = Turns<MachineID>()
     private let arrivals = Mutex<Set<MachineID>>([])
 
-    init(_ node: NodeContext, machines: NodeMachines, nodes: Nodes, artifacts: LocalArtifacts, drivers: Drivers) {
+    init(
+        _ node: NodeContext, machines: NodeMachines, nodes: Nodes, artifacts: LocalArtifacts, drivers: Drivers,
+        templates: DefaultTemplates
+    ) {
+        self.templates = templates
         self.nodes = nodes
         self.node = node
         self.machines = machines
@@ -34,7 +39,13 @@ final class IncomingCopies: Sendable {
 
     func prepare(for machine: MachineID, restoring run: [UInt8]?) async throws -> Bool {
         if let run { try await drivers.checkRestorable(try JSONDecoder().decode(RunRecord.self, from: Data(run))) }
-        return try await artifacts.forBoot(of: try await machines.get(machine)) != nil
+        let record = try await machines.get(machine)
+        guard let boot = try await artifacts.forBoot(of: record) else { return false }
+        if record.spec.isHighlyAvailable, node.settings.bootTemplates > 0 {
+            // Without a template, a failover boots the kernel.
+            try? await templates.prepare(record.spec, of: record.metadata.tenant, kernel: boot.kernel)
+        }
+        return true
     }
 
     func receive(_ header: CopyHeader, from sender: NodeID, next: () async throws -> CopyPart?) async throws {

@@ -23,13 +23,17 @@ struct DNSRecords {
     /// Makes the next update a full one, with which the server also repairs its listeners.
     mutating func reset() { rest = nil }
 
-    mutating func takeUpdate(networks: [HostedNetwork], remote: [HostedInterface]) -> Update {
-        let current = NameState(networks: networks, interfaces: remote)
+    mutating func takeUpdate(networks: [HostedNetwork], remote: [HostedInterface], services: [MachineID: String])
+        -> Update
+    {
+        var current = NameState(networks: networks, interfaces: remote)
+        current.services = services
         defer { (rest, outdated) = (current, [:]) }
         // A VM that migrates has the same keys on two nodes.
         guard current == rest, !remote.contains(where: { outdated[$0.key.machine] != nil }) else {
-            return .all(
-                NameState(networks: networks, interfaces: local.sorted { $0.key < $1.key }.flatMap(\.value) + remote))
+            var all = current
+            all.interfaces = local.sorted { $0.key < $1.key }.flatMap(\.value) + remote
+            return .all(all)
         }
         return .changes(old: outdated.flatMap(\.value), new: outdated.keys.flatMap { local[$0] ?? [] })
     }

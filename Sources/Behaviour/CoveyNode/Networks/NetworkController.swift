@@ -36,7 +36,7 @@ actor NetworkController {
     private var remote: RemoteNetworks?
     private var drain = ClusterPortDrain()
     private var clusterPorts: ClusterPorts? { drain.ports }
-    private var knowsClusterPorts = false
+    private var backends = BackendSelection()
     /// Machines whose guests still have the addresses of the one that they were copied from.
     private var apartMachines: Set<MachineID> = []
     /// Whether it is known which machines have a run: before that nothing may be taken away.
@@ -62,7 +62,7 @@ actor NetworkController {
 
     init(
         _ node: NodeContext, repositories: Repositories, machines: NodeMachines, host: any NetworkHost,
-        names: any NameService, egress: ProxyController?, connections: ConnectionLogs
+        names: any NameService, egress: ProxyController?, connections: ConnectionLogs, probe: ClusterPortWatch.Probe?
     ) {
         self.egress = egress
         self.connections = connections
@@ -73,7 +73,7 @@ actor NetworkController {
         self.machines = machines
         self.host = host
         self.names = names
-        clusterPortWatch = ClusterPortWatch(node: node, repositories: repositories)
+        clusterPortWatch = ClusterPortWatch(node: node, repositories: repositories, probe: probe)
     }
 
     // MARK: What workers ask for
@@ -203,9 +203,9 @@ actor NetworkController {
 
     /// The node's machines as they were listed: from here on it is known what has to stay.
     func listed(_ machines: [VirtualMachine]) async throws {
-        // Otherwise the first round would close them. A reading of the watch is at least as new.
-        let first = knowsClusterPorts ? nil : try await clusterPortWatch.current()
-        if !knowsClusterPorts { await changed(first) }
+        // Otherwise the first round would close them.
+        try await clusterPortWatch.load()
+        _ = await backendsChanged()
         // The watch of networks may be later, and a network that the first round lacks loses its connections.
         let used = machines.flatMap { $0.spec.networks.compactMap(\.networkID) }
         for id in Set(used).union(clusterPorts?.networks ?? []).sorted() where networks[id] == nil {
@@ -248,13 +248,18 @@ actor NetworkController {
         await settleOrSay()
     }
 
-    /// The cluster ports or their backends have changed.
-    private func changed(_ ports: ClusterPorts?) async {
-        knowsClusterPorts = true
-        guard ports != clusterPorts, !(host is NoNetworks) else { return }
-        drain.update(ports)
-        changes += 1
+    /// Returns whether the firewall and DNS reflect the backends of the cluster ports and services.
+    private func backendsChanged() async -> Bool {
+        guard !(host is NoNetworks) else { return true }
+        let selection = clusterPortWatch.selection
+        if selection != backends {
+            backends = selection
+            drain.update(selection.ports)
+            changes += 1
+        }
+        let wanted = changes
         await settleOrSay()
+        return isSettled && applied >= wanted
     }
 
     /// A machine is gone.
@@ -287,7 +292,7 @@ actor NetworkController {
             group.addTask { try await self.names.run() }
             group.addTask { try await self.followNetworks() }
             group.addTask { try await self.followTenants() }
-            group.addTask { try await self.clusterPortWatch.run { await self.changed($0) } }
+            group.addTask { try await self.clusterPortWatch.run { await self.backendsChanged() } }
             group.addTask { try await self.lookRegularly() }
             if let egress { group.addTask { try await self.keepRunning(egress.proxy) } }
             try await group.waitForAll()
@@ -437,7 +442,7 @@ actor NetworkController {
             held = state
             if found != problems { await say(found) }
         }
-        switch dns.takeUpdate(networks: state.networks, remote: remote?.interfaces ?? []) {
+        switch dns.takeUpdate(networks: state.networks, remote: remote?.interfaces ?? [], services: backends.services) {
         case .all(let all): await names.update(all)
         case .changes(let old, let new): names.replace(old, with: new)
         }

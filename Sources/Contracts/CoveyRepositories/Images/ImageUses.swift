@@ -2,7 +2,7 @@ package import CoveyModel
 
 /// What needs which image, as it stood at one moment.
 package struct ImageUses: Sendable {
-    /// VMs, snapshots, unfinished tasks, and images and kernels that are still being made of an image, by its id.
+    /// VMs, services, snapshots, unfinished tasks, and images and kernels that are still being made of an image, by its id.
     package var users: [ImageID: [(reference: ResourceReference, tenant: String)]] = [:]
     /// How many records cannot be read: they may need any image.
     package var unreadable = 0
@@ -15,7 +15,7 @@ package struct ImageUses: Sendable {
             throw CoveyError.usedByOtherTenant("image", name)
         }
         let others = all.count > 1 ? " and \(all.count - 1) more" : ""
-        let holders = [ResourceKind.machine, .snapshot, .task].map(\.rawValue)
+        let holders = [ResourceKind.machine, .snapshot, .task, .service].map(\.rawValue)
         let remedy =
             holders.contains(user.kind)
             ? "remove them first: covey \(user.kind) rm \(user.name)" : "wait until \(user) is ready"
@@ -31,6 +31,13 @@ extension Repositories {
     /// Once an image is marked as to be deleted nothing new comes that needs it, so that what is read then is final.
     package func imageUses() async throws -> ImageUses {
         var uses = ImageUses()
+        let services = try await services.list()
+        for service in services.items {
+            for id in Set(service.spec.templates.compactMap(\.imageID)) {
+                uses.users[id, default: []].append(
+                    (ResourceReference("service", service.metadata.name), service.metadata.tenant))
+            }
+        }
         let machines = try await machines.list()
         for machine in machines.items {
             guard let id = machine.spec.imageID else { continue }
@@ -63,7 +70,7 @@ extension Repositories {
         }
         uses.unreadable =
             machines.setAside.count + snapshots.setAside.count + images.setAside.count + kernels.setAside.count
-            + tasks.setAside.count
+            + tasks.setAside.count + services.setAside.count
         return uses
     }
 }

@@ -119,9 +119,8 @@ extension Machines {
         from old: MachineSpec, _ loaded: inout Loaded<VirtualMachine>, _ draft: inout Draft
     ) async throws {
         let spec = loaded.record.spec
-        guard spec.networks != old.networks || spec.ports != old.ports || spec.clusterPorts != old.clusterPorts else {
-            return
-        }
+        let isClaimChanged = spec.clusterPorts != old.clusterPorts || spec.service?.departure != old.service?.departure
+        guard spec.networks != old.networks || spec.ports != old.ports || isClaimChanged else { return }
         if spec.networks != old.networks {
             guard loaded.status.allowsNetworkChange(of: old) else {
                 throw CoveyError(

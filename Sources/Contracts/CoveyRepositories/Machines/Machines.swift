@@ -134,7 +134,7 @@ package struct Machines: ResourceRepository {
             loaded.record.spec.ports, to: [], of: id, in: loaded.record.tenant, on: node, &draft)
         draft.delete(KeySpace.reservation(node, id))
         draft.delete(KeySpace.endpoint(id))
-        if !loaded.record.spec.clusterPorts.isEmpty { draft.delete(KeySpace.clusterPortBackend(id)) }
+        if loaded.record.spec.isBackend { draft.delete(KeySpace.clusterPortBackend(id)) }
         draft.delete(KeySpace.binding(node, id))
         if let slot = loaded.record.uidSlot { draft.delete(KeySpace.uid(node, slot)) }
     }
@@ -237,7 +237,8 @@ package struct Machines: ResourceRepository {
         for network in networks { try await addresses.release(network, of: id, &draft) }
         try await addresses.clean(networks, &draft)
         draft.delete(KeySpace.pending(id))
-        if !loaded.record.spec.clusterPorts.isEmpty { draft.delete(KeySpace.clusterPortClaim(id)) }
+        if loaded.record.spec.isBackend { draft.delete(KeySpace.clusterPortClaim(id)) }
+        if let service = loaded.record.spec.service { draft.delete(KeySpace.replica(service.id, id)) }
         if let node = loaded.record.node { try await unbind(loaded, from: node, &draft) }
     }
 

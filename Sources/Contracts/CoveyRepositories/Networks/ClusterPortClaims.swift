@@ -20,6 +20,10 @@ package struct ClusterPortClaim: Hashable, Codable, Sendable {
     package var ports: [PublishedPort]
     /// Its first interface.
     package var interface: NetworkAttachment
+    /// The service whose DNS name leads to it.
+    package var service: String?
+    /// Set once it leaves that service, and gets no new connections.
+    package var departure: ServiceMembership.Departure?
     /// Nil while the VM does not run. Stored under a key of its own.
     package var backend: Backend?
 
@@ -63,7 +67,7 @@ package struct ClusterPortClaims: Sendable {
     /// ``ErrorCode/unsupported`` while a node is not upgraded.
     func change(_ old: [PublishedPort], for machine: VirtualMachine, _ draft: inout Draft) async throws {
         let (id, tenant, ports) = (machine.metadata.id, machine.metadata.tenant, machine.spec.clusterPorts)
-        guard !ports.isEmpty else {
+        guard machine.spec.isBackend else {
             guard !old.isEmpty else { return }
             draft.delete(KeySpace.clusterPortClaim(id))
             return draft.delete(KeySpace.clusterPortBackend(id))
@@ -73,17 +77,34 @@ package struct ClusterPortClaims: Sendable {
         // A dry run has no interface on a network that is still to be created.
         guard let interface = machine.spec.networks.first else { return }
         try ports.forEach { try Self.check($0, leadsTo: interface) }
-        let claim = ClusterPortClaim(machine: id, tenant: tenant, ports: ports, interface: interface)
+        let claim = ClusterPortClaim(
+            machine: id, tenant: tenant, ports: ports, interface: interface,
+            service: machine.spec.service?.name, departure: machine.spec.service?.departure)
         draft.put(KeySpace.clusterPortClaim(id), try ClusterPortClaim.format.encode(claim))
+    }
+
+    /// Stores that a node sends a leaving replica no new connections; idempotent.
+    package func confirmWithdrawal(of machine: MachineID, on node: NodeID) async throws {
+        let key = KeySpace.withdrawal(machine, node)
+        let write = Transaction(
+            compares: [.absent(key), .exists(KeySpace.clusterPortClaim(machine))], success: [.put(key, [])])
+        _ = try await core.settle("withdrawing vm \(machine)") { try await core.store.transact(write) }
+    }
+
+    /// Removes the confirmations for VMs that are gone.
+    package func pruneWithdrawals() async throws {
+        for entry in try await core.store.list(KeySpace.withdrawals).entries {
+            guard let machine = KeySpace.withdrawnMachine(entry.key) else { continue }
+            _ = try await core.store.transact(
+                Transaction(compares: [.absent(KeySpace.owner(machine))], success: [.delete(entry.key)]))
+        }
     }
 
     /// Stores whether a VM takes connections on a node. Writes nothing if that is unchanged.
     func report(_ machine: VirtualMachine, on node: NodeID) async throws {
         let (id, status) = (machine.metadata.id, machine.status)
         let isUp = [.starting, .running, .paused, .unknown].contains(status.phase) && !machine.spec.deleting
-        let isReady =
-            status.phase == .running && status.conditions.contains { $0.type == .ready && $0.state == .yes }
-            && !status.conditions.contains { $0.type == .healthy && $0.state == .no }
+        let isReady = machine.takesConnections
         let key = KeySpace.clusterPortBackend(id)
         let value = isUp ? try ClusterPortClaim.Backend.format.encode(.init(node: node, isReady: isReady)) : nil
         try await core.settle("publishing the cluster ports of vm \(machine.metadata.name)") {
@@ -148,4 +169,9 @@ package struct ClusterPortClaims: Sendable {
             .invalid, "cluster port \(port) needs IPv6, which network \(interface.network) does not have",
             remedy: "bind it to an IPv4 address, or use a network with IPv6")
     }
+}
+
+extension MachineSpec {
+    /// Whether a cluster port or a service's name leads to it, so that it has a ``ClusterPortClaim``.
+    package var isBackend: Bool { !clusterPorts.isEmpty || service != nil && !networks.isEmpty }
 }

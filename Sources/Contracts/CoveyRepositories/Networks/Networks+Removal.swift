@@ -26,6 +26,7 @@ extension Networks {
             let loaded = try await table.resolve(tenant, reference)
             let id = loaded.record.id
             try await Tasks(core: core).checkUnused(loaded.resource.metadata, kind: "network")
+            try await Services(core: core).checkUnused(loaded.resource.metadata, kind: "network")
             try await refuseUsed(loaded)
             let entry = try await core.store.get(KeySpace.blocks)
             var blocks = try read(entry)

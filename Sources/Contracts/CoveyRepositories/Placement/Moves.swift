@@ -122,6 +122,8 @@ package struct Moves: Sendable {
             status.migrated = MigrationOutcome(request, error: CoveyError(.failure, "the VM's node was lost"))
         }
         (loaded.record.spec.hold, loaded.record.spec.fork, loaded.record.spec.origin) = (nil, nil, nil)
+        // An earlier restart must not keep it from its boot template.
+        loaded.record.spec.startsCold = false
         try await finishRuns(of: machine.metadata.id, on: source, &draft)
         let attached = try await movableVolumes(of: machine, mayGrow: true)
         let (from, to) = try await rebind(

@@ -13,6 +13,7 @@ package enum ResourceKind: String, Sendable, CaseIterable {
     case task
     case backupStore = "backup-store"
     case secret
+    case service
 }
 
 /// The table of keys, and the only place that knows them: `docs/adr/0003-keys.md`.
@@ -179,6 +180,16 @@ enum KeySpace {
     static let clusterPorts: StoreKey = "cluster-port/"
     static func clusterPortClaim(_ machine: MachineID) -> StoreKey { "cluster-port/claim/\(machine)" }
     static func clusterPortBackend(_ machine: MachineID) -> StoreKey { "cluster-port/backend/\(machine)" }
+
+    /// One key for each node that sends a leaving replica no new connections.
+    static let withdrawals: StoreKey = "withdrawn/"
+    static func withdrawals(_ machine: MachineID) -> StoreKey { "withdrawn/\(machine)/" }
+    static func withdrawal(_ machine: MachineID, _ node: NodeID) -> StoreKey { "withdrawn/\(machine)/\(node)" }
+    static func withdrawnMachine(_ key: StoreKey) -> MachineID? {
+        key.text.split(separator: "/").dropFirst().first.flatMap { MachineID(String($0)) }
+    }
+    static func replicas(_ service: ServiceID) -> StoreKey { "service-replica/\(service)/" }
+    static func replica(_ service: ServiceID, _ machine: MachineID) -> StoreKey { "\(replicas(service))\(machine)" }
 
     static let allBackupCredentials: StoreKey = "credentials/backup-store/"
     static func backupCredentials(_ store: Identifier<BackupStore>) -> StoreKey { "\(allBackupCredentials)\(store)" }

@@ -141,6 +141,9 @@ package struct Snapshots: ResourceRepository {
             loaded.record.spec.origin = MachineOrigin(
                 machine: source.machine, name: source.name, template: id.template)
             loaded.record.spec.wantStart(cold: cold)
+            if snapshot.status.memory != nil, !cold {
+                loaded.record.spec.revertKernel(to: snapshot.record.spec.content)
+            }
             var status = loaded.status
             status.beganWith = nil
             var draft = Draft()
@@ -259,6 +262,7 @@ extension VirtualMachine {
 
     /// Errors: ``ErrorCode/conflict`` where it cannot be put back to a snapshot.
     fileprivate func checkRestorable() throws(CoveyError) {
+        try checkIsNoReplica(remedy: "restore to a new VM with --as")
         let name = metadata.name
         let resource = ResourceReference("vm", name)
         guard !spec.deleting else { throw CoveyError(.conflict, "vm \(name) is being deleted", resource: resource) }

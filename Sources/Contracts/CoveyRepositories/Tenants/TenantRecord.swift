@@ -68,6 +68,7 @@ struct ChargedKey: Sendable {
             return stored(
                 try BatchTask.statusFormat.decode(value).attempts.flatMap { $0.result?.files ?? [] }.map(\.size))
         case (.network, _): return Charge(amounts: [.networks: 1])
+        case (.service, _): return Charge(amounts: [.services: 1])
         case (.pool, _): return Charge(amounts: [.pools: 1])
         case (.image, true), (.kernel, true): return Charge(amounts: [.images: 1], awaitsStorage: true)
         case (.snapshot, true): return Charge(amounts: [.snapshots: 1], awaitsStorage: true)

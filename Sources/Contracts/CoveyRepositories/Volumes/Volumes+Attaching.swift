@@ -21,6 +21,7 @@ extension Volumes {
         wanted.volumeID = id
         return try await core.settle("attaching volume \(id)") {
             var loaded = try await machines.load(machine)
+            try loaded.resource.checkIsNoReplica()
             let name = loaded.record.name
             loaded.record.spec.unclaimedVolumes.removeAll { $0.volumeID == id || $0.path == wanted.path }
             let isNew = try loaded.record.spec.attach(wanted, to: name, limit: Volumes.limit)
@@ -59,6 +60,7 @@ extension Volumes {
             if try await volumes.firstResult(others[0], requestID: requestID, digest: digest) != nil {
                 return (present.resource, loaded.resource)
             }
+            try loaded.resource.checkIsNoReplica()
             let (name, volumeName) = (loaded.record.name, present.record.name)
             guard loaded.record.spec.volumes.contains(where: { $0.volumeID == id }) else {
                 throw CoveyError(

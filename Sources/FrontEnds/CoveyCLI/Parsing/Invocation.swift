@@ -31,8 +31,8 @@ struct Invocation {
         words = Array(rest)
     }
 
-    /// Whether it is `run`, `vm create` or `task run`.
-    var createsMachine: Bool { [["run"], ["vm", "create"], ["task", "run"]].contains(path) }
+    /// Whether it is `run`, `vm create`, `service create` or `task run`.
+    var createsMachine: Bool { [["run"], ["vm", "create"], ["service", "create"], ["task", "run"]].contains(path) }
 
     /// Whether a command for the guest follows the image or the VM.
     var takesCommand: Bool { createsMachine || path == ["exec"] || path == ["ssh"] }

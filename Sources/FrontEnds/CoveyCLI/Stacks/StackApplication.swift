@@ -16,10 +16,17 @@ struct StackApplication: Sendable {
         let networks = try await client.networks.list().filter { !$0.spec.deleting }
         let volumes = try await client.volumes.list().filter { !$0.spec.deleting }
         let images = try await client.images.list()
-        let machines = try await client.machines.list().filter { !$0.spec.deleting }
-        let declared = machines.map { machine in
-            let image = images.first { $0.metadata.id == machine.spec.imageID }
-            return StackResource(machine, entrypoint: image?.status.configuration.entrypoint ?? [])
+        let machines = try await client.machines.list().filter { !$0.spec.deleting && $0.spec.service == nil }
+        func entrypoint(_ spec: MachineSpec) -> [String] {
+            images.first { $0.metadata.id == spec.imageID }?.status.configuration.entrypoint ?? []
+        }
+        var declared = machines.map { StackResource($0, entrypoint: entrypoint($0.spec)) }
+        do {
+            for service in try await client.services.list() where !service.spec.deleting {
+                declared.append(StackResource(service, entrypoint: entrypoint(service.spec.current.machine)))
+            }
+        } catch let error as CoveyError where error.code == .denied || error.code == .unsupported {
+            // A daemon or a role from before services can still apply the other kinds.
         }
         return networks.map { StackResource($0) } + volumes.map { StackResource($0) }
             + images.map { StackResource($0) } + declared
@@ -58,6 +65,7 @@ struct StackApplication: Sendable {
                 labels: resource.labels(stack))
             try await client.finishShowing(asked.operation, quiet: quiet)
         case .images: try await makeImage(resource)
+        case .services: try await createService(resource)
         case .machines:
             let kernel = MissingKernel(request: try await request(for: resource), quiet: quiet)
             let made = try await kernel.createMachine(client)
@@ -66,7 +74,7 @@ struct StackApplication: Sendable {
     }
 
     /// The complete request for a VM. Reads its files and pulls its image.
-    private func request(for resource: StackResource) async throws -> MachineRequest {
+    func request(for resource: StackResource) async throws -> MachineRequest {
         var request = try resource.machineRequest(stack: stack)
         request.files = try await resource.machineFiles()
         for folder in request.shares { _ = try SharePlace(named: folder) }
@@ -133,6 +141,7 @@ struct StackApplication: Sendable {
             let asked = try await client.volumes.resize(resource.name, to: size)
             try await client.finishShowing(asked.operation, quiet: quiet)
         case .images: break
+        case .services: try await changeService(step, dryRun: dryRun)
         }
         return []
     }
@@ -143,6 +152,8 @@ struct StackApplication: Sendable {
         case .machines:
             let asked = try await client.machines.delete(resource.name, force: true, graceful: true)
             try await client.finishShowing(asked.operation, quiet: quiet)
+        case .services:
+            try await ServiceWait(client: client, quiet: true).wait(for: client.services.delete(resource.name))
         case .volumes, .images: return
         }
     }

@@ -15,6 +15,15 @@ extension StackResource {
         return request
     }
 
+    var serviceSettings: ServiceSettings {
+        var settings = ServiceSettings()
+        settings.replicas = number("replicas")
+        settings.minReady = text("minReady").flatMap { Duration(text: $0) }
+        settings.progressDeadline = text("progressDeadline").flatMap { Duration(text: $0) }
+        settings.drainTimeout = text("drainTimeout").flatMap { Duration(text: $0) }
+        return settings
+    }
+
     /// The request for a network.
     func networkRequest(stack: String) -> NetworkRequest {
         NetworkRequest(

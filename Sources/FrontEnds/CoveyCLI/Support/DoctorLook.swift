@@ -75,6 +75,7 @@ struct DoctorLook: Sendable {
         if let kept = answer.kept {
             let here = kept.machines.filter { $0.status.node == answer.node.metadata.id }
             findings.append(.leaks(kept.leaks))
+            findings.append(.kernelVersions(of: kept.machines, kernels: kept.kernels))
             findings.append(.agentVersions(of: here, daemon: answer.version.version))
             findings += Finding.findings(images: kept.images, kernels: kept.kernels)
         }

@@ -55,6 +55,7 @@ extension Covey_V1_DrainStep {
         (vm, tenant, moved) = (model.vm, model.tenant, model.moved)
         if let name = model.kind { kind = name }
         if let name = model.node { node = name }
+        if let name = model.source { source = name }
         if let cause = model.error { error = Covey_V1_Error(cause) }
     }
 }
@@ -66,6 +67,7 @@ extension DrainStep {
         moved = message.moved
         if message.hasKind { kind = message.kind }
         if message.hasNode { node = message.node }
+        if message.hasSource { source = message.source }
         if message.hasError { error = try CoveyError(message.error) }
     }
 }

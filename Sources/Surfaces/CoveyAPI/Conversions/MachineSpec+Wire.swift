@@ -12,6 +12,11 @@ extension Covey_V1_MachineSpec {
         if let id = model.imageID { imageID = id.description }
         if let kernel = model.kernel { self.kernel = kernel }
         if let id = model.kernelID { kernelID = id.description }
+        if let next = model.nextKernel {
+            nextKernel.name = next.name
+            nextKernel.id = next.id.description
+        }
+        if let membership = model.service { service = Covey_V1_ServiceMembership(membership) }
         cpus = Int64(model.cpus)
         memoryBytes = model.memory.bytes
         if let disk = model.disk { diskBytes = disk.bytes }
@@ -95,6 +100,11 @@ extension MachineSpec {
             removeWhenStopped: message.removeWhenStopped, ready: try ReadyCheck(wire: message.ready, "spec.ready"))
         if message.hasImageID { imageID = try ImageID(wire: message.imageID, "spec.image_id") }
         if message.hasKernelID { kernelID = try KernelID(wire: message.kernelID, "spec.kernel_id") }
+        if message.hasNextKernel {
+            nextKernel = KernelChoice(
+                name: message.nextKernel.name, id: try KernelID(wire: message.nextKernel.id, "spec.next_kernel.id"))
+        }
+        if message.hasService { service = try ServiceMembership(message.service) }
         volumes = try message.volumes.converted { mount throws(CoveyError) in try VolumeMount(mount) }
         if message.hasScratch { scratch = ScratchDisk(message.scratch) }
         shares = message.shares.map { SharedFolder($0) }
@@ -240,11 +250,7 @@ extension MachineRequest {
         if message.hasRestart { restart = try RestartPolicy(message.restart) }
         if message.hasProgram { program = Program(message.program) }
         environment = message.environment
-        files = try message.files.converted { file throws(CoveyError) in
-            let file = try MachineFile(file)
-            guard file.content != nil else { throw CoveyError(.invalid, "files: \(file.path) has no content") }
-            return file
-        }
+        files = try message.files.withContents()
         sshKeys = message.sshKeys
         if message.hasRuntime { runtime = try RuntimeOptions(message.runtime) }
         if message.hasPlacement { placement = try Placement(message.placement) }
@@ -307,6 +313,7 @@ extension Covey_V1_UpdateVirtualMachineRequest {
         if let disk = model.disk { diskBytes = disk.bytes }
         attach = model.attach.map { Covey_V1_VolumeMount($0) }
         detach = model.detach
+        if let kernel = model.kernel { self.kernel = kernel }
         if let restart = model.restart { self.restart = Covey_V1_RestartPolicy(restart) }
         labels = model.labels
         removedLabels = model.removedLabels
@@ -362,6 +369,7 @@ extension MachineChange {
         if message.hasDiskBytes { disk = ByteCount(message.diskBytes) }
         attach = try message.attach.converted { mount throws(CoveyError) in try VolumeMount(mount) }
         detach = message.detach
+        if message.hasKernel { kernel = message.kernel }
         if message.hasRestart { restart = try RestartPolicy(message.restart) }
         labels = message.labels
         removedLabels = message.removedLabels

@@ -204,3 +204,13 @@ extension Array {
         return results
     }
 }
+
+extension [Covey_V1_MachineFile] {
+    /// The files of a request. Errors: ``ErrorCode/invalid`` for one without content.
+    func withContents() throws(CoveyError) -> [MachineFile] {
+        try converted { message throws(CoveyError) in
+            guard message.hasContent else { throw CoveyError(.invalid, "files: \(message.path) has no content") }
+            return try MachineFile(message)
+        }
+    }
+}

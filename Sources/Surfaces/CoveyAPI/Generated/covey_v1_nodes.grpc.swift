@@ -61,11 +61,25 @@ package enum Covey_V1_Nodes: Sendable {
                 type: .serverStreaming
             )
         }
+        /// Namespace for "Rebalance" metadata.
+        package enum Rebalance: Sendable {
+            /// Request type for "Rebalance".
+            package typealias Input = Covey_V1_RebalanceRequest
+            /// Response type for "Rebalance".
+            package typealias Output = Covey_V1_DrainStep
+            /// Descriptor for "Rebalance".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Nodes"),
+                method: "Rebalance",
+                type: .serverStreaming
+            )
+        }
         /// Descriptors for all methods in the "covey.v1.Nodes" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             Update.descriptor,
             Explain.descriptor,
-            Drain.descriptor
+            Drain.descriptor,
+            Rebalance.descriptor
         ]
     }
 }
@@ -145,6 +159,24 @@ extension Covey_V1_Nodes {
             request: GRPCCore.StreamingServerRequest<Covey_V1_DrainNodeRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_DrainStep>
+
+        /// Handle the "Rebalance" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Evens the load of the nodes by live migration, one VM at a time. Cancelling the call lets the current move finish.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_RebalanceRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_DrainStep` messages.
+        func rebalance(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_RebalanceRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_DrainStep>
     }
 
     /// Service protocol for the "covey.v1.Nodes" service.
@@ -206,6 +238,24 @@ extension Covey_V1_Nodes {
         /// - Returns: A streaming response of `Covey_V1_DrainStep` messages.
         func drain(
             request: GRPCCore.ServerRequest<Covey_V1_DrainNodeRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_DrainStep>
+
+        /// Handle the "Rebalance" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Evens the load of the nodes by live migration, one VM at a time. Cancelling the call lets the current move finish.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_RebalanceRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_DrainStep` messages.
+        func rebalance(
+            request: GRPCCore.ServerRequest<Covey_V1_RebalanceRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_DrainStep>
     }
@@ -270,6 +320,25 @@ extension Covey_V1_Nodes {
             response: GRPCCore.RPCWriter<Covey_V1_DrainStep>,
             context: GRPCCore.ServerContext
         ) async throws
+
+        /// Handle the "Rebalance" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Evens the load of the nodes by live migration, one VM at a time. Cancelling the call lets the current move finish.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_RebalanceRequest` message.
+        ///   - response: A response stream of `Covey_V1_DrainStep` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        func rebalance(
+            request: Covey_V1_RebalanceRequest,
+            response: GRPCCore.RPCWriter<Covey_V1_DrainStep>,
+            context: GRPCCore.ServerContext
+        ) async throws
     }
 }
 
@@ -310,6 +379,17 @@ extension Covey_V1_Nodes.StreamingServiceProtocol {
                 )
             }
         )
+        router.registerHandler(
+            forMethod: Covey_V1_Nodes.Method.Rebalance.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_RebalanceRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_DrainStep>(),
+            handler: { request, context in
+                try await self.rebalance(
+                    request: request,
+                    context: context
+                )
+            }
+        )
     }
 }
 
@@ -343,6 +423,17 @@ extension Covey_V1_Nodes.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_DrainStep> {
         let response = try await self.drain(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return response
+    }
+
+    package func rebalance(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_RebalanceRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_DrainStep> {
+        let response = try await self.rebalance(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -387,6 +478,23 @@ extension Covey_V1_Nodes.SimpleServiceProtocol {
             metadata: [:],
             producer: { writer in
                 try await self.drain(
+                    request: request.message,
+                    response: writer,
+                    context: context
+                )
+                return [:]
+            }
+        )
+    }
+
+    package func rebalance(
+        request: GRPCCore.ServerRequest<Covey_V1_RebalanceRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_DrainStep> {
+        return GRPCCore.StreamingServerResponse<Covey_V1_DrainStep>(
+            metadata: [:],
+            producer: { writer in
+                try await self.rebalance(
                     request: request.message,
                     response: writer,
                     context: context
@@ -470,6 +578,29 @@ extension Covey_V1_Nodes {
         func drain<Result>(
             request: GRPCCore.ClientRequest<Covey_V1_DrainNodeRequest>,
             serializer: some GRPCCore.MessageSerializer<Covey_V1_DrainNodeRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_DrainStep>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_DrainStep>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Rebalance" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Evens the load of the nodes by live migration, one VM at a time. Cancelling the call lets the current move finish.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_RebalanceRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_RebalanceRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_DrainStep` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func rebalance<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_RebalanceRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_RebalanceRequest>,
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_DrainStep>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_DrainStep>) async throws -> Result
@@ -591,6 +722,38 @@ extension Covey_V1_Nodes {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "Rebalance" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Evens the load of the nodes by live migration, one VM at a time. Cancelling the call lets the current move finish.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_RebalanceRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_RebalanceRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_DrainStep` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func rebalance<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_RebalanceRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_RebalanceRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_DrainStep>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_DrainStep>) async throws -> Result
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.serverStreaming(
+                request: request,
+                descriptor: Covey_V1_Nodes.Method.Rebalance.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -676,6 +839,33 @@ extension Covey_V1_Nodes.ClientProtocol {
         try await self.drain(
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_DrainNodeRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_DrainStep>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Rebalance" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Evens the load of the nodes by live migration, one VM at a time. Cancelling the call lets the current move finish.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_RebalanceRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func rebalance<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_RebalanceRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_DrainStep>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        try await self.rebalance(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_RebalanceRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_DrainStep>(),
             options: options,
             onResponse: handleResponse
@@ -777,6 +967,37 @@ extension Covey_V1_Nodes.ClientProtocol {
             metadata: metadata
         )
         return try await self.drain(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Rebalance" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Evens the load of the nodes by live migration, one VM at a time. Cancelling the call lets the current move finish.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func rebalance<Result>(
+        _ message: Covey_V1_RebalanceRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_DrainStep>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_RebalanceRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.rebalance(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -38,8 +38,8 @@ package nonisolated struct Covey_V1_TenantAccount: Sendable {
   /// Clears the value of `createdAt`. Subsequent reads from it will return its default value.
   package mutating func clearCreatedAt() {self._createdAt = nil}
 
-  /// By item: vms, cpus, memory, disk, images, snapshots, networks, ports, storage, tasks, pools, volumes, vmsPerNode,
-  /// priority.
+  /// By item: vms, cpus, memory, disk, images, snapshots, networks, ports, storage, tasks, pools, volumes, services,
+  /// vmsPerNode, priority.
   /// Sizes are bytes.
   package var quota: Dictionary<String,Int64> = [:]
 

@@ -1374,6 +1374,26 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `pendingTtl`. Subsequent reads from it will return its default value.
   package mutating func clearPendingTtl() {_uniqueStorage()._pendingTtl = nil}
 
+  /// The kernel that replaces `kernel` at the next boot.
+  package var nextKernel: Covey_V1_KernelChoice {
+    get {_storage._nextKernel ?? Covey_V1_KernelChoice()}
+    set {_uniqueStorage()._nextKernel = newValue}
+  }
+  /// Returns true if `nextKernel` has been explicitly set.
+  package var hasNextKernel: Bool {_storage._nextKernel != nil}
+  /// Clears the value of `nextKernel`. Subsequent reads from it will return its default value.
+  package mutating func clearNextKernel() {_uniqueStorage()._nextKernel = nil}
+
+  /// The service that it is a replica of.
+  package var service: Covey_V1_ServiceMembership {
+    get {_storage._service ?? Covey_V1_ServiceMembership()}
+    set {_uniqueStorage()._service = newValue}
+  }
+  /// Returns true if `service` has been explicitly set.
+  package var hasService: Bool {_storage._service != nil}
+  /// Clears the value of `service`. Subsequent reads from it will return its default value.
+  package mutating func clearService() {_uniqueStorage()._service = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -4199,6 +4219,16 @@ package nonisolated struct Covey_V1_UpdateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `secrets`. Subsequent reads from it will return its default value.
   package mutating func clearSecrets() {_uniqueStorage()._secrets = nil}
 
+  /// The kernel of the next boot. `default` is the tenant's default kernel.
+  package var kernel: String {
+    get {_storage._kernel ?? String()}
+    set {_uniqueStorage()._kernel = newValue}
+  }
+  /// Returns true if `kernel` has been explicitly set.
+  package var hasKernel: Bool {_storage._kernel != nil}
+  /// Clears the value of `kernel`. Subsequent reads from it will return its default value.
+  package mutating func clearKernel() {_uniqueStorage()._kernel = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -4701,6 +4731,55 @@ package nonisolated struct Covey_V1_ListConnectionsResponse: Sendable {
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+}
+
+package nonisolated struct Covey_V1_KernelChoice: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var name: String = String()
+
+  package var id: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Covey_V1_ServiceMembership: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The service's ID.
+  package var id: String = String()
+
+  package var name: String = String()
+
+  /// Its place among the replicas, from 1.
+  package var slot: Int64 = 0
+
+  package var version: Int64 = 0
+
+  /// One of `withdrawing`, `draining` and `stopping` while it leaves the service.
+  package var departure: String {
+    get {_departure ?? String()}
+    set {_departure = newValue}
+  }
+  /// Returns true if `departure` has been explicitly set.
+  package var hasDeparture: Bool {self._departure != nil}
+  /// Clears the value of `departure`. Subsequent reads from it will return its default value.
+  package mutating func clearDeparture() {self._departure = nil}
+
+  /// Whether a drain or a shutdown of its node has asked for its replacement.
+  package var evicted: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _departure: String? = nil
 }
 
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
@@ -5267,7 +5346,7 @@ nonisolated extension Covey_V1_VirtualMachine: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineSpec"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{2}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0\u{2}c\u{1}nested\0\u{4}\u{14}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}unclaimed_ports\0\u{3}unclaimed_volumes\0\u{4}\u{5}on_expiry\0\u{2}\u{a}backups\0\u{4}\u{a}driver_selection\0\u{4}\u{a}pending_ttl\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{2}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0\u{2}c\u{1}nested\0\u{4}\u{14}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}unclaimed_ports\0\u{3}unclaimed_volumes\0\u{4}\u{5}on_expiry\0\u{2}\u{a}backups\0\u{4}\u{a}driver_selection\0\u{4}\u{a}pending_ttl\0\u{4}\u{a}next_kernel\0\u{1}service\0")
 
   fileprivate class _StorageClass {
     var _wanted: Covey_V1_WantedState = .unspecified
@@ -5333,6 +5412,8 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
     var _onExpiry: Covey_V1_ExpiryAction = .unspecified
     var _driverSelection: Covey_V1_DriverSelection? = nil
     var _pendingTtl: Covey_V1_PendingTTL? = nil
+    var _nextKernel: Covey_V1_KernelChoice? = nil
+    var _service: Covey_V1_ServiceMembership? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -5406,6 +5487,8 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       _onExpiry = source._onExpiry
       _driverSelection = source._driverSelection
       _pendingTtl = source._pendingTtl
+      _nextKernel = source._nextKernel
+      _service = source._service
     }
   }
 
@@ -5487,6 +5570,8 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         case 550: try { try decoder.decodeSingularMessageField(value: &_storage._backups) }()
         case 560: try { try decoder.decodeSingularMessageField(value: &_storage._driverSelection) }()
         case 570: try { try decoder.decodeSingularMessageField(value: &_storage._pendingTtl) }()
+        case 580: try { try decoder.decodeSingularMessageField(value: &_storage._nextKernel) }()
+        case 581: try { try decoder.decodeSingularMessageField(value: &_storage._service) }()
         default: break
         }
       }
@@ -5688,6 +5773,12 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       try { if let v = _storage._pendingTtl {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 570)
       } }()
+      try { if let v = _storage._nextKernel {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 580)
+      } }()
+      try { if let v = _storage._service {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 581)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -5760,6 +5851,8 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._onExpiry != rhs_storage._onExpiry {return false}
         if _storage._driverSelection != rhs_storage._driverSelection {return false}
         if _storage._pendingTtl != rhs_storage._pendingTtl {return false}
+        if _storage._nextKernel != rhs_storage._nextKernel {return false}
+        if _storage._service != rhs_storage._service {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -9264,7 +9357,7 @@ nonisolated extension Covey_V1_LogsResponse.Stream: SwiftProtobuf._ProtoNameProv
 
 nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".UpdateVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}egress\0\u{1}publish\0\u{1}unpublish\0\u{3}network_limit\0\u{3}disk_limit\0\u{1}networks\0\u{3}dry_run\0\u{4}8cluster_ports\0\u{3}removed_cluster_ports\0\u{2}!cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}attach\0\u{1}detach\0\u{1}restart\0\u{1}labels\0\u{3}removed_labels\0\u{1}description\0\u{1}environment\0\u{3}removed_environment\0\u{3}stop_timeout\0\u{1}protected\0\u{3}expected_revision\0\u{2}\u{7}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{4}\u{10}on_partition\0\u{1}replicate\0\u{3}max_replica_age\0\u{4}N\u{6}on_expiry\0\u{2}\u{14}driver\0\u{2}\u{a}secrets\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}egress\0\u{1}publish\0\u{1}unpublish\0\u{3}network_limit\0\u{3}disk_limit\0\u{1}networks\0\u{3}dry_run\0\u{4}8cluster_ports\0\u{3}removed_cluster_ports\0\u{2}!cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}attach\0\u{1}detach\0\u{1}restart\0\u{1}labels\0\u{3}removed_labels\0\u{1}description\0\u{1}environment\0\u{3}removed_environment\0\u{3}stop_timeout\0\u{1}protected\0\u{3}expected_revision\0\u{2}\u{7}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{4}\u{10}on_partition\0\u{1}replicate\0\u{3}max_replica_age\0\u{4}N\u{6}on_expiry\0\u{2}\u{14}driver\0\u{2}\u{a}secrets\0\u{2}\u{a}kernel\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -9304,6 +9397,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
     var _onExpiry: Covey_V1_ExpiryAction = .unspecified
     var _driver: Covey_V1_Driver = .unspecified
     var _secrets: Covey_V1_SecretChange? = nil
+    var _kernel: String? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -9351,6 +9445,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
       _onExpiry = source._onExpiry
       _driver = source._driver
       _secrets = source._secrets
+      _kernel = source._kernel
     }
   }
 
@@ -9406,6 +9501,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
         case 540: try { try decoder.decodeSingularEnumField(value: &_storage._onExpiry) }()
         case 560: try { try decoder.decodeSingularEnumField(value: &_storage._driver) }()
         case 570: try { try decoder.decodeSingularMessageField(value: &_storage._secrets) }()
+        case 580: try { try decoder.decodeSingularStringField(value: &_storage._kernel) }()
         default: break
         }
       }
@@ -9529,6 +9625,9 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
       try { if let v = _storage._secrets {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 570)
       } }()
+      try { if let v = _storage._kernel {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 580)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -9575,6 +9674,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
         if _storage._onExpiry != rhs_storage._onExpiry {return false}
         if _storage._driver != rhs_storage._driver {return false}
         if _storage._secrets != rhs_storage._secrets {return false}
+        if _storage._kernel != rhs_storage._kernel {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -10399,6 +10499,100 @@ nonisolated extension Covey_V1_ListConnectionsResponse: SwiftProtobuf.Message, S
 
   package static func ==(lhs: Covey_V1_ListConnectionsResponse, rhs: Covey_V1_ListConnectionsResponse) -> Bool {
     if lhs.items != rhs.items {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_KernelChoice: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".KernelChoice"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}id\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.id) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 1)
+    }
+    if !self.id.isEmpty {
+      try visitor.visitSingularStringField(value: self.id, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_KernelChoice, rhs: Covey_V1_KernelChoice) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs.id != rhs.id {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_ServiceMembership: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ServiceMembership"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}name\0\u{1}slot\0\u{1}version\0\u{1}departure\0\u{1}evicted\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.id) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 3: try { try decoder.decodeSingularInt64Field(value: &self.slot) }()
+      case 4: try { try decoder.decodeSingularInt64Field(value: &self.version) }()
+      case 5: try { try decoder.decodeSingularStringField(value: &self._departure) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.evicted) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.id.isEmpty {
+      try visitor.visitSingularStringField(value: self.id, fieldNumber: 1)
+    }
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 2)
+    }
+    if self.slot != 0 {
+      try visitor.visitSingularInt64Field(value: self.slot, fieldNumber: 3)
+    }
+    if self.version != 0 {
+      try visitor.visitSingularInt64Field(value: self.version, fieldNumber: 4)
+    }
+    try { if let v = self._departure {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 5)
+    } }()
+    if self.evicted != false {
+      try visitor.visitSingularBoolField(value: self.evicted, fieldNumber: 6)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_ServiceMembership, rhs: Covey_V1_ServiceMembership) -> Bool {
+    if lhs.id != rhs.id {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs.slot != rhs.slot {return false}
+    if lhs.version != rhs.version {return false}
+    if lhs._departure != rhs._departure {return false}
+    if lhs.evicted != rhs.evicted {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

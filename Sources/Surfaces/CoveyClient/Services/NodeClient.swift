@@ -67,6 +67,21 @@ package struct NodeClient: ServiceClient {
         }
     }
 
+    /// Evens the nodes. Returns the moves that have ended, or in a dry run the planned ones.
+    package func rebalance(dryRun: Bool, progress: @escaping @Sendable (DrainStep) -> Void) async throws -> [DrainStep]
+    {
+        try await client.once {
+            try await rpc.rebalance(.with { $0.dryRun = dryRun }, options: streamOptions) { response in
+                var results: [DrainStep] = []
+                for try await message in response.messages {
+                    let step = try DrainStep(message)
+                    if dryRun || step.moved || step.error != nil { results.append(step) } else { progress(step) }
+                }
+                return results
+            }
+        }
+    }
+
     /// A VM's usage during the last hour.
     package func history(ofMachine name: String) async throws -> [UsageSample] {
         let request = Covey_V1_MachineHistoryRequest.with { ($0.tenant, $0.name) = (tenant, name) }

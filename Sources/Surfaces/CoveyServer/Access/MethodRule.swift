@@ -50,11 +50,11 @@ package struct MethodRule: Hashable, Sendable {
 
     /// For what yields every right: a node's credentials, or the store's contents.
     ///
-    /// It leaves out the permissions for backups and secrets, which a role from before they existed cannot have.
+    /// It leaves out the permissions for backups, secrets and services, which a role from before they existed cannot have.
     static let clusterAdmin = MethodRule(
         .cluster,
         [Permission(.node, .create)]
-            + Permission.Kind.allCases.filter { ![.backup, .hostBackup, .secret].contains($0) }
+            + Permission.Kind.allCases.filter { ![.backup, .hostBackup, .secret, .service].contains($0) }
             .flatMap { kind in kind.verbs.map { Permission(kind, $0) } }
     )
 

@@ -89,6 +89,12 @@ extension ServiceContext {
             users.append(("vm \(machine.metadata.name)", machine.spec))
         }
         users += try await repositories.volumes.claimants(of: id).map { ("vm \($0.metadata.name)", $0.spec) }
+        for service in try await repositories.services.list(tenant).items {
+            let name = "service \(service.metadata.name)"
+            users += service.spec.templates.map { (name, $0) }
+            guard service.status.volumes.contains(volume.metadata.name) else { continue }
+            try checkUse(of: service.spec.current.machine, "volume \(volume.metadata.name) of \(name)", in: tenant)
+        }
         for (name, spec) in users
         where spec.declaredVolumes.contains(where: { $0.volumeID == id && (writes || !$0.readOnly) }) {
             try checkUse(of: spec, "volume \(volume.metadata.name) of \(name)", in: tenant)
@@ -103,7 +109,7 @@ extension ServiceContext {
             }
     }
 
-    private func checkUse(of spec: MachineSpec, _ name: String, in tenant: Tenant) throws(CoveyError) {
+    func checkUse(of spec: MachineSpec, _ name: String, in tenant: Tenant) throws(CoveyError) {
         guard isUseRestricted(in: tenant) else { return }
         for needed in spec.hostPermissions {
             try Caller.acting.require(needed.permission, in: tenant, for: "\(name) with \(needed.option)")

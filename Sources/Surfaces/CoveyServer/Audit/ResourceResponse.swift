@@ -17,6 +17,7 @@ extension MetadataResponse {
 extension Covey_V1_Task: MetadataResponse {}
 extension Covey_V1_Pool: MetadataResponse {}
 extension Covey_V1_Secret: MetadataResponse {}
+extension Covey_V1_ReplicatedService: MetadataResponse {}
 extension Covey_V1_Network: MetadataResponse {}
 extension Covey_V1_VirtualMachineMutation: MetadataResponse {
     fileprivate var metadata: Covey_V1_Metadata { virtualMachine.metadata }

@@ -105,18 +105,33 @@ struct Drain: Sendable {
     private func migrate(_ machine: VirtualMachine, _ begun: (String) async throws -> Void) async throws -> NodeID? {
         guard machine.status.node == id, let machine = try await awaitEarlierMigration(of: machine) else { return nil }
         guard machine.status.node == id else { return machine.status.node }
-        let asked = try await Migrations(context: context).request(machine, to: nil, mode: .auto, requestID: nil)
-        try await begun(asked.node)
-        guard let operation = asked.operation else { return nil }
-        try await withDeadline(Self.limit, "the migration") { [operations = repositories.operations] in
-            for try await _ in operations.watch(operation.metadata) {
-                let status = try await operations.get(operation.metadata.id).status
-                if status.state == .succeeded { return }
-                if status.state.isFinal { throw status.error ?? CoveyError(.cancelled, "the migration was cancelled") }
-            }
-            throw CoveyError(.unavailable, "the watch of the migration ended")
+        if try await isLeavingByItself(machine, begun) {
+            return try await Eviction(context: context).wait(for: machine)
         }
+        let migrations = Migrations(context: context)
+        let asked = try await migrations.request(machine, to: nil, mode: .auto, requestID: nil)
+        try await begun(asked.node)
+        guard asked.operation != nil else { return nil }
+        try await migrations.wait(for: asked)
         return asked.machine.spec.migration?.target
+    }
+
+    /// Whether its service takes it off the node. A replica without quota for a successor is migrated live instead.
+    private func isLeavingByItself(_ machine: VirtualMachine, _ begun: (String) async throws -> Void) async throws
+        -> Bool
+    {
+        guard machine.isReplaceable else {
+            guard machine.spec.service?.departure != nil else { return false }
+            try await context.requireMember(id, toMove: "vm \(machine.metadata.name)")
+            return true
+        }
+        if machine.spec.service?.departure != nil { return true }
+        do {
+            try await begun(repositories.nodes.name(of: Eviction(context: context).request(machine)))
+            return true
+        } catch let error as CoveyError where error.code == .exhausted && machine.obstacleToLiveMigration == nil {
+            return false
+        }
     }
 
     /// Returns the VM once it has no migration in flight; nil if it has been deleted.

@@ -1,5 +1,6 @@
 internal import CoveyModel
 internal import CoveyRepositories
+internal import CoveySystem
 
 /// Requests the migration of a VM.
 struct Migrations {
@@ -50,6 +51,19 @@ struct Migrations {
         return Requested(
             machine: changed.machine, operation: changed.operation, node: try await repositories.nodes.name(of: target),
             mode: mode, notLive: notLive)
+    }
+
+    /// Waits until a migration has succeeded. Errors: why it has not.
+    func wait(for asked: Requested) async throws {
+        guard let operation = asked.operation else { return }
+        try await withDeadline(.seconds(6 * 3600), "the migration") { [operations = repositories.operations] in
+            for try await _ in operations.watch(operation.metadata) {
+                let status = try await operations.get(operation.metadata.id).status
+                if status.state == .succeeded { return }
+                if status.state.isFinal { throw status.error ?? CoveyError(.cancelled, "the migration was cancelled") }
+            }
+            throw CoveyError(.unavailable, "the watch of the migration ended")
+        }
     }
 
     private func target(for machine: VirtualMachine, named: NodeID?) async throws -> NodeID {

@@ -14,7 +14,17 @@ struct MoveTargets {
 
     /// The target of a migration. It is the replica's node only if no other fits, since the replica would have to move.
     func migration(of machine: VirtualMachine, to named: NodeID?) async throws -> NodeID {
-        let view = try await repositories.placements.view(from: local)
+        var view = try await repositories.placements.view(from: local)
+        // VMs that leave the same node at the same time have no reservation on their targets yet.
+        for other in try await repositories.machines.list(node: machine.boundNode()).items {
+            guard let target = other.pendingMigration?.target else { continue }
+            let isCounted = view.members.contains {
+                $0.node.metadata.id == target && $0.reservations.contains { $0.machine == other.metadata.id }
+            }
+            if !isCounted {
+                view = view.adding([Reservation(other, isRunning: other.spec.wanted != .stopped)], to: target)
+            }
+        }
         if named == nil, let holder = machine.replica?.node,
             let other = try await fit(machine, in: view, besides: holder)
         {
@@ -83,7 +93,7 @@ struct MoveTargets {
 
 extension VirtualMachine {
     /// The node that is prepared for its failover.
-    fileprivate var secondNode: NodeID? { replica?.node ?? status.standby }
+    var secondNode: NodeID? { replica?.node ?? status.standby }
 }
 
 extension ClusterView {

@@ -123,6 +123,17 @@ extension Covey_V1_UpdateSecretRequest: MutationMessage {}
 extension Covey_V1_UpdateSecretRequest: NamedMessage {}
 extension Covey_V1_DeleteSecretRequest: MutationMessage {}
 extension Covey_V1_DeleteSecretRequest: NamedMessage {}
+extension Covey_V1_CreateServiceRequest: MutationMessage {}
+extension Covey_V1_CreateServiceRequest: NamedMessage {}
+extension Covey_V1_GetServiceRequest: TenantMessage {}
+extension Covey_V1_GetServiceRequest: NamedMessage {}
+extension Covey_V1_ListServicesRequest: TenantMessage {}
+extension Covey_V1_UpdateServiceRequest: MutationMessage {}
+extension Covey_V1_UpdateServiceRequest: NamedMessage {}
+extension Covey_V1_RollbackServiceRequest: MutationMessage {}
+extension Covey_V1_RollbackServiceRequest: NamedMessage {}
+extension Covey_V1_DeleteServiceRequest: MutationMessage {}
+extension Covey_V1_DeleteServiceRequest: NamedMessage {}
 extension Covey_V1_CreateSnapshotRequest: MutationMessage {}
 extension Covey_V1_CreateSnapshotRequest: NamedMessage {}
 extension Covey_V1_GetSnapshotRequest: TenantMessage {}

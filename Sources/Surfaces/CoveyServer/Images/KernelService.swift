@@ -70,7 +70,8 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol, APIService
         let kernel = try await kernel(request.tenant, request.name)
         try kernel.metadata.checkOwner(request.tenant, "kernel")
         let id = kernel.metadata.id
-        let machines = try await context.repositories.machines.list().items.filter { $0.spec.kernelID == id }
+        try await context.repositories.services.checkUnused(kernel.metadata, kind: "kernel")
+        let machines = try await context.repositories.machines.list().items.filter { $0.spec.usesKernel(id) }
         let snapshots = try await context.repositories.snapshots.list().items
             .filter { $0.spec.content.kernelID == id }
         let tasks = try await context.repositories.tasks.list().items

@@ -188,6 +188,32 @@ struct MachineResolution: Sendable {
         }
     }
 
+    /// The kernel that a change names.
+    func kernel(named name: String, tenant: Tenant) async throws -> KernelChoice {
+        try Names.checkKernel(name)
+        let found = try await inCluster().kernel(name, tenant: tenant)
+        try check(found.spec.architecture, of: ResourceReference("kernel", found.metadata.name))
+        return KernelChoice(name: name, id: found.metadata.id)
+    }
+
+    /// The image that a change names.
+    func image(named name: String, tenant: Tenant, requestID: String) async throws -> Image {
+        try Names.checkImage(name)
+        guard let found = try await obtainable(name, tenant: tenant, requestID: requestID) else {
+            throw Self.missing(name)
+        }
+        try await inCluster().checkPlace(found)
+        try check(found.spec.architecture, of: ResourceReference("image", found.metadata.name))
+        return found
+    }
+
+    /// The same resolution, which in a cluster accepts what any node has.
+    private func inCluster() async throws -> MachineResolution {
+        var scoped = self
+        if try await context.repositories.nodes.isCluster() { scoped.host = nil }
+        return scoped
+    }
+
     private func kernel(_ name: String?, tenant: Tenant) async throws -> Kernel {
         let kernels = context.repositories.kernels
         guard let name else { return try await defaultKernel(tenant) }
@@ -204,6 +230,7 @@ struct MachineResolution: Sendable {
             }
             return kernel
         } catch let error as CoveyError where error.code == .notFound {
+            if name == KernelChoice.defaultName { return try await defaultKernel(tenant) }
             throw CoveyError.notFound(
                 "kernel", name,
                 remedy: "list kernels with covey kernel ls, or import one: covey kernel import debian")

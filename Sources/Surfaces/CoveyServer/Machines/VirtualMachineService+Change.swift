@@ -11,10 +11,12 @@ extension VirtualMachineService {
         guard !change.isEmpty else { throw CoveyError(.invalid, "the request changes nothing") }
         try Caller.acting.check(change, in: try Tenant(named: request.tenant))
         let machine = try await machine(request.tenant, request.name)
+        try machine.checkIsNoReplica()
         // Before the call is forwarded, since an older node would ignore these fields.
         if !change.life.availability.isEmpty { try await context.repositories.nodes.require(.failoverOptions) }
         if change.life.onExpiry != nil { try await context.repositories.nodes.require(.sandboxes) }
         if change.driver != nil { try await context.repositories.nodes.require(.driverChoice) }
+        if change.kernel != nil { try await context.repositories.nodes.require(.services) }
         if !change.clusterPorts.isEmpty { try await context.repositories.nodes.require(.clusterPorts) }
         if change.networks?.contains(where: { !$0.aliases.isEmpty }) == true {
             try await context.repositories.nodes.require(.containers)
@@ -43,13 +45,15 @@ extension VirtualMachineService {
         let (wish, live) = (change, try await live(machine))
         let image = try await imageSize(machine, for: change)
         let drivers = change.driver == nil ? nil : try await drivers(of: machine)
+        let kernel: KernelChoice? =
+            if let name = change.kernel { try await resolution.kernel(named: name, tenant: tenant) } else { nil }
         @Sendable func plan(_ old: VirtualMachine, _ new: VirtualMachine) -> MachineChangePlan {
             MachineChangePlan(from: old.withoutImpliedNode, to: new.withoutImpliedNode, image: image, live: live)
         }
         if request.dryRun {
             // What the store would refuse, too, is said field by field.
             var wanted = machine.withoutImpliedNode
-            try wish.apply(to: &wanted, image: image, volumes: Volumes.limit)
+            try wish.apply(to: &wanted, image: image, volumes: Volumes.limit, kernel: kernel)
             let planned = plan(machine, wanted)
             if planned.refusal != nil { return mutation(wanted, planned) }
         }
@@ -64,7 +68,7 @@ extension VirtualMachineService {
             }
             if !wish.life.availability.isEmpty { current = current.withoutImpliedNode }
             let old = current
-            try wish.apply(to: &current, image: image, volumes: Volumes.limit)
+            try wish.apply(to: &current, image: image, volumes: Volumes.limit, kernel: kernel)
             try validation.check(labels: current.metadata.labels)
             try validation.check(environment: current.spec.environment)
             if let drivers { try validation.check(newDriverOf: current.spec, facts: drivers) }

@@ -10,7 +10,7 @@ struct ClusterMetrics {
     func collect(_ machines: [VirtualMachine]) async throws -> [MetricFamily] {
         var queue = MetricFamily("covey_scheduler_queue_length", .gauge, "VMs that wait for a node or for capacity.")
         queue.add(try await repositories.placements.queueLength())
-        return try await [queue] + nodes() + workloads(machines) + pools() + backups(machines)
+        return try await [queue] + nodes() + workloads(machines) + pools() + services() + backups(machines)
     }
 
     private func nodes() async throws -> [MetricFamily] {
@@ -87,6 +87,21 @@ struct ClusterMetrics {
             if let instant = machine.status.backup?.takenAt { taken.add(instant.milliseconds / 1000, labels) }
         }
         return [failed, overdue, taken]
+    }
+
+    private func services() async throws -> [MetricFamily] {
+        let services = try await repositories.services.list().items
+        let gauges: [(String, String, (ReplicatedService) -> Int)] = [
+            ("desired_replicas", "The service's count.", \.spec.replicas),
+            ("ready_replicas", "The replicas that take connections.", \.status.ready),
+            ("updated_replicas", "Those of them that run the current version.", \.status.updated),
+            ("rolled_back", "Whether the last update has failed.", { $0.spec.failure == nil ? 0 : 1 }),
+        ]
+        return gauges.map { name, help, read in
+            services.reduce(into: MetricFamily("covey_service_\(name)", .gauge, help)) { family, service in
+                family.add(read(service), ["tenant": service.metadata.tenant, "service": service.metadata.name])
+            }
+        }
     }
 
     private func pools() async throws -> [MetricFamily] {

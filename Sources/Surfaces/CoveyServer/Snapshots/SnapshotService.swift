@@ -114,6 +114,9 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APISer
     ) async throws -> Covey_V1_VirtualMachine {
         let schedule = request.hasSchedule ? try SnapshotSchedule(request.schedule) : nil
         let machine = try await context.machine(request.tenant, request.machine)
+        if schedule != nil {
+            try machine.checkIsNoReplica(remedy: "use covey backup schedule, which its successors inherit")
+        }
         if schedule != nil { try await checkVolumes(of: machine) }
         let drivers = try await context.forkingDrivers(machine)
         let asked = schedule.map { "\($0.everyMilliseconds) \($0.keep)" } ?? "none"

@@ -4,7 +4,8 @@ internal import CoveySystem
 
 /// Prepares a node for a shutdown of its host, or undoes that.
 ///
-/// HA VMs are migrated. The other VMs, and those that cannot move, are stopped and held until the host has booted again.
+/// HA VMs are migrated, and services replace their replicas.
+/// The other VMs, and those that cannot move, are stopped and held until the host has booted again.
 struct HostShutdown: Sendable {
     typealias Report = @Sendable (MachineShutdown) async throws -> Void
 
@@ -98,6 +99,7 @@ struct HostShutdown: Sendable {
         _ report: Report
     ) async throws {
         var (seen, waiting, moving) = (Set<MachineID>(), Set<MachineID>(), Set<MachineID>())
+        var evicted: [MachineID: VirtualMachine] = [:]
         for await _ in changes {
             let (listed, left) = (try await machines(), end - context.elapsed())
             let new = listed.filter { $0.needsShutdown && seen.insert($0.metadata.id).inserted }
@@ -105,23 +107,21 @@ struct HostShutdown: Sendable {
             let mayLeave = evacuates && left > limit / 2
             // A hold ends a migration. Half of the time remains for the stop and the final replica.
             let stuck = listed.filter {
-                moving.contains($0.metadata.id) && ($0.pendingMigration == nil || left <= limit / 2)
+                moving.contains($0.metadata.id) && (!$0.isOnItsWay || left <= limit / 2)
             }
             try await hold(new.filter { !(mayLeave && $0.leavesAtShutdown) }, boot: boot, within: limit)
             try await hold(stuck, boot: boot, within: left)
             moving.subtract(stuck.map(\.metadata.id))
             for machine in new where mayLeave && machine.leavesAtShutdown {
                 moving.insert(machine.metadata.id)
+                if machine.isReplaceable { evicted[machine.metadata.id] = machine }
                 try await migrate(machine)
             }
             for id in waiting.subtracting(listed.map(\.metadata.id)).sorted() {
                 // An interrupted cleanup would leave its old disks as leaks.
                 if left > .zero, try await context.gateway.manages(on: local, id) { continue }
                 waiting.remove(id)
-                guard let machine = try await ifFound({ try await repositories.machines.get(id) }) else { continue }
-                var outcome = MachineShutdown(machine, isDone: true)
-                outcome.node = try await repositories.nodes.name(of: machine.status.node)
-                try await report(outcome)
+                if let outcome = try await departure(of: id, evicted: evicted[id]) { try await report(outcome) }
             }
             let changed = Set((new + stuck).map(\.metadata.id))
             for machine in listed where waiting.contains(machine.metadata.id) {
@@ -135,6 +135,18 @@ struct HostShutdown: Sendable {
             if waiting.isEmpty { return }
         }
         throw CancellationError()
+    }
+
+    /// Where a VM, or the successor of a replica, has gone; nil if it was deleted.
+    private func departure(of id: MachineID, evicted: VirtualMachine?) async throws -> MachineShutdown? {
+        guard let machine = try await ifFound({ try await repositories.machines.get(id) }) ?? evicted else {
+            return nil
+        }
+        let target =
+            evicted == nil ? machine.status.node : try await Eviction(context: context).successorNode(of: machine)
+        var outcome = MachineShutdown(machine, isDone: true)
+        if let target { outcome.node = try await repositories.nodes.name(of: target) }
+        return outcome
     }
 
     /// Whether it has stopped, and its final replica has been sent or has failed.
@@ -154,11 +166,15 @@ struct HostShutdown: Sendable {
         return outcome
     }
 
-    /// Requests a migration. If that is refused, the VM has none pending, and is held next.
+    /// Requests a migration or a replacement. If that is refused, the VM has none pending, and is held next.
     private func migrate(_ machine: VirtualMachine) async throws {
         guard machine.pendingMigration == nil else { return }
         do {
-            _ = try await Migrations(context: context).request(machine, to: nil, mode: .auto, requestID: nil)
+            if machine.isReplaceable {
+                try await Eviction(context: context).request(machine)
+            } else {
+                _ = try await Migrations(context: context).request(machine, to: nil, mode: .auto, requestID: nil)
+            }
         } catch let error as CoveyError where error.code != .cancelled {}
     }
 
@@ -214,8 +230,10 @@ extension VirtualMachine {
     /// One that has ended may wait for its restart, and one that is being deleted may still be flushing its volumes.
     fileprivate var needsShutdown: Bool { !status.phase.hasEnded || spec.wanted != .stopped && !spec.deleting }
 
+    fileprivate var isOnItsWay: Bool { pendingMigration != nil || spec.service?.evicted == true }
+
     fileprivate var leavesAtShutdown: Bool {
-        spec.isHighlyAvailable && !spec.deleting && spec.hold == nil && spec.wanted != .stopped
+        (spec.isHighlyAvailable || isReplaceable) && !spec.deleting && spec.hold == nil && spec.wanted != .stopped
             && spec.onHostShutdown != .stayDown && !status.phase.hasEnded
     }
 }

@@ -10,6 +10,7 @@ package struct NodeService: Covey_V1_Nodes.SimpleServiceProtocol, APIService {
         [
             RPC("Update", .cluster((.node, .change)), .patch("nodes/{name}")),
             RPC("Drain", .cluster((.node, .change), (.vm, .change)), .post("nodes/{name}/drain", .events)),
+            RPC("Rebalance", .cluster((.node, .change), (.vm, .change)), .post("cluster/rebalance", .events)),
             RPC("Explain", .tenant((.vm, .read)), .get("vms/{name}/placement")),
         ],
         models: [
@@ -37,6 +38,14 @@ package struct NodeService: Covey_V1_Nodes.SimpleServiceProtocol, APIService {
         request: Covey_V1_DrainNodeRequest, response: RPCWriter<Covey_V1_DrainStep>, context call: ServerContext
     ) async throws {
         try await Drain(context: context, node: try await context.repositories.nodes.get(named: request.name)).run {
+            try await response.write(Covey_V1_DrainStep($0))
+        }
+    }
+
+    package func rebalance(
+        request: Covey_V1_RebalanceRequest, response: RPCWriter<Covey_V1_DrainStep>, context call: ServerContext
+    ) async throws {
+        try await Rebalance(context: context).run(dryRun: request.dryRun) {
             try await response.write(Covey_V1_DrainStep($0))
         }
     }

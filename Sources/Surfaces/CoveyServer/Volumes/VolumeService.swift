@@ -67,6 +67,7 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
                 remedy: "wait until the copy has finished", resource: ResourceReference("volume", volume.metadata.name))
         }
         try await context.repositories.tasks.checkUnused(volume.metadata, kind: "volume")
+        try await context.repositories.services.checkUnused(volume.metadata, kind: "volume")
         let changed = try await context.repositories.volumes.requestRemoval(
             volume.metadata.id, node: context.settings.node, requestID: context.requestID(request.requestID))
         return mutation(changed.volume, changed.operation)

@@ -11,8 +11,9 @@ extension MachineField {
     package static let kernel = MachineField(
         "kernel", flag: "kernel", Codecs.string, example: "6.1.0-42-cloud-amd64",
         about: "Kernel to boot instead of the default one.",
-        isExported: false,
-        read: { $0.spec.kernel }, create: { $0.kernel = $1 })
+        isExported: false, diff: .elsewhere,
+        read: { $0.spec.nextKernel?.name ?? $0.spec.kernel }, create: { $0.kernel = $1 }, update: { $0.kernel = $1.new }
+    )
 
     package static let cpus = MachineField(
         "cpus", flag: "cpus", Codecs.number(1...1024), example: "2",

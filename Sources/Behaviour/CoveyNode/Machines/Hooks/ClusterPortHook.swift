@@ -6,7 +6,7 @@ struct ClusterPortHook: ReconcileHook {
     let vm: MachineContext
 
     func reconcile(_ machine: VirtualMachine) async throws {
-        guard !machine.spec.clusterPorts.isEmpty else { return }
+        guard machine.spec.isBackend else { return }
         _ = try await ifFound { try await vm.store.publishBackend() }
     }
 }

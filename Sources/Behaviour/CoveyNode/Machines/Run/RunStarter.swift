@@ -95,6 +95,7 @@ final class RunStarter {
             let stopwatch = Stopwatch(vm.clock.uptime)
             if try await preparation.provideVolumes(for: machine) { return true }
             let restored = try await memoryToRestore(machine)
+            if restored == nil, try await preparation.adoptNextKernel(of: machine) { return true }
             guard let artifacts = try await preparation.awaitInputs(of: machine.withDevices(of: restored?.record))
             else {
                 return false

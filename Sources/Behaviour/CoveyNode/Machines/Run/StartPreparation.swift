@@ -55,6 +55,16 @@ final class StartPreparation {
     /// Creates the volumes of a VM that is new from a snapshot. Returns whether that has changed its spec.
     func provideVolumes(for machine: VirtualMachine) async throws -> Bool { try await restored.provide(for: machine) }
 
+    /// Gives a VM that is about to boot the kernel that was chosen for it. Returns whether that has changed its spec.
+    func adoptNextKernel(of machine: VirtualMachine) async throws -> Bool {
+        // The only copy of the new kernel may be on the node that was lost.
+        let isFailover =
+            machine.status.move != nil && machine.status.phase == .pending && machine.spec.isHighlyAvailable
+        guard machine.spec.nextKernel != nil, !isFailover else { return false }
+        try await vm.store.updateSpec { $0.adoptNextKernel() }
+        return true
+    }
+
     /// The image and kernel, once they and the volumes are usable. Until then it is nil, and the worker is woken later.
     func awaitInputs(of machine: VirtualMachine) async throws -> BootArtifacts? {
         try await copyGuests.endIfIdle(vm.id)

@@ -9,7 +9,8 @@ export const LIST_LIMIT = 5000;
 const WITHOUT_TENANT = /^(session|version|cluster|nodes|tenants|auth\/whoami|audit\/verify)(\/|$)/;
 
 /** Routes on which a repeat with the same `Idempotency-Key` has no second effect. */
-const REPEATABLE = /^(?!vms\/[^/]+\/files)(vms|tasks|pools|images|kernels|volumes|networks|snapshots|operations)(\/|$)/;
+const REPEATABLE =
+  /^(?!vms\/[^/]+\/files)(vms|services|tasks|pools|images|kernels|volumes|networks|snapshots|operations)(\/|$)/;
 
 /** The pauses before each repeat, in milliseconds. */
 const REPEAT_DELAYS = [300, 1000, 3000];

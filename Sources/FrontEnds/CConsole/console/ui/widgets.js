@@ -43,7 +43,7 @@ export function resourceLink(kind, name, row) {
   if (!name || !can(kind === "node" ? "cluster:node:read" : `${kind}:read`)) return name;
   const query = row && kind !== "node" ? tenantOf(row.metadata) : {};
   if (["vm", "node", "task"].includes(kind)) return link(path`/${kind}s/${name}`, name, query);
-  const hasList = ["image", "volume", "network", "snapshot", "pool"].includes(kind);
+  const hasList = ["image", "volume", "network", "snapshot", "pool", "service"].includes(kind);
   return hasList ? link(`/${kind}s`, name, { ...query, q: name }) : name;
 }
 

@@ -68,7 +68,7 @@ export const auditView = {
     const query = can("cluster:audit:read") ? { limit: LIMIT, tenant: undefined } : { limit: LIMIT };
     const log = poll(signal, async () => ({ items: [], ...(await get("audit", query, signal)) }), () => 10_000);
     // Clients name resources by ID, which tells a reader little.
-    const names = pollNames(signal, ["task", "pool", "image", "volume", "network", "snapshot"]);
+    const names = pollNames(signal, ["task", "pool", "service", "image", "volume", "network", "snapshot"]);
     const resource = (entry) => names.insert(entry.resource);
     return listPage(signal, {
       title: "Audit log",

@@ -9,6 +9,7 @@ import { nodeView, nodesView } from "./nodes.js";
 import { overviewView } from "./overview.js";
 import { poolsView } from "./pools.js";
 import { quotasView } from "./quotas.js";
+import { servicesView } from "./services.js";
 import { snapshotsView } from "./snapshots.js";
 import { taskFilesView } from "./task-files.js";
 import { taskView } from "./task.js";
@@ -27,6 +28,7 @@ export const sections = [
     title: "Workloads",
     entries: [
       { view: vmsView, key: "v", icon: "M12 3l8 4.5v9L12 21l-8-4.5v-9zM4 7.5l8 4.5 8-4.5M12 12v9" },
+      { view: servicesView, key: "r", icon: "M4 10h10v10H4zM7 7h10v10M10 4h10v10" },
       { view: tasksView, key: "t", icon: "M4 7l2 2 3-4M4 17l2 2 3-4M13 7h7M13 17h7" },
       { view: poolsView, key: "p", icon: "M4 4h6v6H4zM14 4h6v6h-6zM4 14h6v6H4zM17 14v6M14 17h6" },
     ],

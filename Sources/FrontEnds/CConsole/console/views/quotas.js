@@ -23,6 +23,7 @@ const ITEMS = {
   ports: { label: "Published ports" },
   tasks: { label: "Tasks" },
   pools: { label: "Pools" },
+  services: { label: "Services" },
   volumes: { label: "Volumes" },
   vmsPerNode: { label: "VMs per node", isCeiling: true },
   priority: { label: "Highest priority", isCeiling: true },

@@ -72,6 +72,7 @@ function details(vm, nodes) {
   const lines = (items, render) => items?.map((item) => h("div", render(item)));
   return card("Details", facts({
     Description: spec.description,
+    Service: resourceLink("service", spec.service?.name),
     Image: resourceLink("image", spec.image),
     Command: code(commandLine(spec.program ?? spec.task?.program)),
     Size: [plural(spec.cpus, "vCPU"), `${bytes(spec.memory)} memory`, spec.disk && `${bytes(spec.disk)} disk`]

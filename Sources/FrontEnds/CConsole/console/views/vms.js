@@ -7,6 +7,7 @@ import { columns, listPage } from "../ui/page.js";
 import { badge, chips, resourceLink } from "../ui/widgets.js";
 import { vmActions } from "./vm-actions.js";
 import { createVM } from "./vm-create.js";
+import { oldKernelBadge, pollKernels } from "./vm-kernel.js";
 import { vmProblem, vmState } from "./vm-state.js";
 
 const MOST_PORTS = 2;
@@ -21,13 +22,15 @@ function portsCell(vm) {
 
 /**
  * @param {import("../lib/live.js").Source} [nodes] Adds a column for the node, if there are several.
+ * @param {import("../lib/live.js").Source} [kernels] Marks the VMs with an old kernel.
  * @returns {(import("../ui/table.js").Column | false)[]}
  */
-export function vmColumns(nodes) {
+export function vmColumns(nodes, kernels) {
+  const stateCell = (vm) => h("span", { title: vmProblem(vm) }, badge(vmState(vm)), oldKernelBadge(vm, kernels));
   const nodeOf = (vm) => nodeName(nodes, vm.status.node) ?? "";
   return [
     { ...columns.name, cell: (vm) => h("strong", resourceLink("vm", vm.metadata.name, vm)) },
-    { title: "State", cell: (vm) => h("span", { title: vmProblem(vm) }, badge(vmState(vm))), sort: vmState },
+    { title: "State", cell: stateCell, sort: vmState },
     { title: "Image", class: "cut", cell: (vm) => vm.spec.image, sort: (vm) => vm.spec.image },
     nodes?.value?.length > 1 &&
       { title: "Node", class: "wide", cell: (vm) => resourceLink("node", nodeOf(vm)), sort: nodeOf },
@@ -47,14 +50,15 @@ export const vmsView = {
   needs: ["vm:read"],
   render(signal) {
     const nodes = pollNodes(signal);
+    const kernels = pollKernels(signal);
     return listPage(signal, {
       title: "VMs",
       summary: "MicroVMs, each with a kernel of its own.",
       noun: ["VM"],
       isPerTenant: true,
-      sources: [vms, nodes],
+      sources: [vms, nodes, kernels],
       items: allVMs,
-      columns: () => vmColumns(nodes),
+      columns: () => vmColumns(nodes, kernels),
       text: (vm) =>
         [vmState(vm), vm.spec.image, nodeName(nodes, vm.status.node), ...vm.status.addresses, ...portsOf(vm)],
       facet: {

@@ -55,6 +55,9 @@ struct QuotaSetCommand: Verb {
     @Option(help: ArgumentHelp("Pools.", valueName: "n"))
     var pools: String?
 
+    @Option(help: ArgumentHelp("Services.", valueName: "n"))
+    var services: String?
+
     @Option(help: ArgumentHelp("Volumes.", valueName: "n"))
     var volumes: String?
 
@@ -71,7 +74,7 @@ struct QuotaSetCommand: Verb {
         let given: [(QuotaItem, String?)] = [
             (.vms, vms), (.cpus, cpus), (.memory, memory), (.disk, disk), (.images, images), (.snapshots, snapshots),
             (.networks, networks), (.ports, ports), (.storage, storage), (.tasks, tasks), (.vmsPerNode, vmsPerNode),
-            (.priority, priority), (.pools, pools), (.volumes, volumes),
+            (.priority, priority), (.pools, pools), (.services, services), (.volumes, volumes),
         ]
         var (limits, removed): (Amounts, [QuotaItem]) = ([:], [])
         for case (let item, let text?) in given {

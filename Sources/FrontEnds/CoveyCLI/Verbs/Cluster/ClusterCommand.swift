@@ -11,7 +11,7 @@ struct ClusterCommand: AsyncParsableCommand {
         subcommands: [
             ClusterInitCommand.self, ClusterJoinCommand.self, ClusterLeaveCommand.self, ClusterStatusCommand.self,
             ClusterTokenCommand.self, ClusterRotateCommand.self, ClusterHoldCommand.self, SystemBackupCommand.self,
-            SystemRestoreCommand.self, ClusterSetAddressCommand.self,
+            SystemRestoreCommand.self, ClusterSetAddressCommand.self, ClusterRebalanceCommand.self,
         ])
 }
 

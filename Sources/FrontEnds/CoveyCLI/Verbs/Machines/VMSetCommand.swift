@@ -8,8 +8,8 @@ struct VMSetCommand: Verb {
         commandName: "set", abstract: "Update a VM and show when each change takes effect.",
         discussion: """
             Labels, description, policies, ports and limits apply immediately. If the driver supports it, so do disk \
-            growth and volume changes. CPUs, memory and environment apply at the next start. Networks and the driver \
-            can be changed only while the VM is stopped.
+            growth and volume changes. The kernel, CPUs, memory and environment apply at the next start. Networks and \
+            the driver can be changed only while the VM is stopped.
 
             Example: covey vm set web --disk 20G --memory 1G --label tier=web --label old-
             Example: covey vm set web --egress 'example.com:443' --publish 8080:80 --unpublish 9090

@@ -8,7 +8,8 @@ internal import Glibc
 /// `covey apply`.
 struct ApplyCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "apply", abstract: "Create or update networks, volumes, images and VMs from a stack file.",
+        commandName: "apply",
+        abstract: "Create or update networks, volumes, images, VMs and services from a stack file.",
         discussion: """
             Missing resources are created and differing ones are updated. Settings that the file omits are left \
             unchanged. After a failure, run the command again to continue.
@@ -40,7 +41,7 @@ struct ApplyCommand: Verb {
     @Flag(name: .customLong("dry-run"), help: "Print the plan without applying it.")
     var dryRun = false
 
-    @Flag(help: "Delete this stack's VMs and networks that the file no longer declares. Volumes are kept.")
+    @Flag(help: "Delete this stack's VMs, services and networks that the file no longer declares. Volumes are kept.")
     var prune = false
 
     @Flag(help: "Recreate a VM if a key cannot be changed in place. Its root disk is lost.")

@@ -199,6 +199,7 @@ struct HealthOptions: ParsableArguments, Sendable {
 
 /// The VM options of `vm set`.
 struct MachineChangeOptions: ParsableArguments, Sendable {
+    @Option(help: "Kernel for the next boot, or default for the default kernel.") var kernel: String?
     @Option(.cpus) var cpus: Int?
     @Option(.memory, short: "m") var memory: ByteCount?
     @Option(.driver) var driver: DriverChoice?
@@ -243,6 +244,7 @@ struct MachineChangeOptions: ParsableArguments, Sendable {
         change.diskLimit = diskLimit?.limit
         change.networks = try network.networks()
         change.driver = driver
+        change.kernel = kernel
         change.cpus = cpus
         change.memory = memory
         change.disk = disk

@@ -52,13 +52,30 @@ enum MachineColumns {
     static func columns(
         for machines: [VirtualMachine], of client: CoveyClient
     ) async throws -> [Column<VirtualMachine>] {
+        var columns = all
+        if let kernel = await kernelColumn(for: machines, of: client) { columns.insert(kernel, at: 3) }
         guard Set(machines.map(\.status.node)).count > 1, client.isClusterWide,
             let nodes = try? await client.nodes.list()
-        else { return all }
+        else { return columns }
         let names = Dictionary(nodes.map { ($0.metadata.id, $0.metadata.name) }) { first, _ in first }
-        var columns = all
         columns.insert(Column("NODE") { $0.status.node.map { names[$0] ?? "\($0)" } ?? "-" }, at: 3)
         return columns
+    }
+
+    /// Nil unless a VM's kernel is older than the default.
+    private static func kernelColumn(for machines: [VirtualMachine], of client: CoveyClient) async -> Column<
+        VirtualMachine
+    >? {
+        // The caller may lack the permission to list kernels.
+        guard let tenant = machines.first?.metadata.tenant, let kernels = try? await client.kernels.list() else {
+            return nil
+        }
+        let outdated = kernels.outdated(in: tenant)
+        guard machines.contains(where: { $0.spec.kernelID.map(outdated.contains) == true }) else { return nil }
+        return Column("KERNEL") { machine in
+            guard machine.spec.kernelID.map(outdated.contains) == true else { return "current" }
+            return machine.spec.nextKernel == nil ? "outdated" : "outdated (needs a boot)"
+        }
     }
 
     static var all: [Column<VirtualMachine>] {
