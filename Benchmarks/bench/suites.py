@@ -27,6 +27,7 @@ from .proxy import egress_proxy
 from .quicksand import quicksand
 from .rawqemu import RawQEMU
 from .ssh import exec_ssh
+from .services import failover_start, host_loss, service_steps
 from .stores import leader_kill, store, watch_fanout
 from .tasks import metrics, task_rate, task_run
 from .templates import concurrent_starts, idle_memory, templates
@@ -310,6 +311,9 @@ SUITES = {
     "flood": (flood, False, False),
     "http": (http, False, True),
     "failover": (failover, False, False),
+    "failover-start": (failover_start, False, False),
+    "host-loss": (host_loss, False, False),
+    "service-steps": (service_steps, False, True),
     "migration": (migration, False, False),
     "replication": (replication, False, False),
     "overlay": (overlay, False, False),

@@ -49,6 +49,8 @@ enum CoveyBench {
                 answer = try await PlacementRate(
                     place: arguments[1], machines: try number(arguments[2]), rounds: try number(arguments[3])
                 ).run()
+            case ("service-steps", 2):
+                answer = try await ServiceSteps(place: arguments[1], rounds: try number(arguments[2])).run()
             case ("task-rate", 3):
                 answer = try await TaskRate(
                     folder: arguments[1], queued: try number(arguments[2]), hasAgent: arguments[3] == "agent"
@@ -81,7 +83,7 @@ enum CoveyBench {
                         | sessions SOCKET VM COUNT ROUNDS | interfaces DIRECTORY OTHERS ROUNDS \
                         | names-serve PORT NAMES | names-load PORT NAMES QUESTIONS \
                         | store PLACE ROUNDS | watch-fanout PLACE WATCHERS ROUNDS \
-                        | scheduler NODES ROUNDS | placements ADDRESS VMS ROUNDS \
+                        | scheduler NODES ROUNDS | placements ADDRESS VMS ROUNDS | service-steps ADDRESS ROUNDS \
                         | task-rate FOLDER QUEUED agent|none | steady-writes ours|bare ADDRESS SECONDS \
                         | compare-reads SOCKET PORT SOCKET PORT ROUNDS | http SOCKET PORT HTTP-PORT ROUNDS \
                         | remote costs|latencies|flood SOCKET PORT TENANT COUNT

@@ -27,22 +27,28 @@ struct PlacementRate {
         return result
     }
 
-    private func drain(_ place: String) async throws -> Double {
+    /// A new cluster whose nodes are only records.
+    static func openCluster(_ place: String, nodes: Int) async throws -> Repositories {
         let store = try await StoreWork.open(place)
         let now: @Sendable () -> Timestamp = { Timestamp(milliseconds: Int64(Date().timeIntervalSince1970 * 1000)) }
         let repositories = try await Repositories.open(store, ids: IdentifierSource(time: now), now: now)
         try await repositories.nodes.formCluster(id: "bench")
-        for number in 1...Self.nodes {
+        for number in 1...nodes {
             let id = NodeID(high: 0, low: UInt64(number))
             try await repositories.nodes.register(.simulated("n\(number)", id: id, cpus: 256, memory: .gibibytes(256)))
             _ = try await store.transact(Transaction(success: [.put("presence/\(id)", [])]))
         }
+        return repositories
+    }
+
+    private func drain(_ place: String) async throws -> Double {
+        let repositories = try await Self.openCluster(place, nodes: Self.nodes)
         for number in 0..<machines {
             _ = try await repositories.machines.create(
                 .standard, name: "vm\(number)", spec: MachineSpec(image: "busybox"), node: nil, requestID: "\(number)")
         }
         let controller = PlacementController(
-            repositories, node: NodeID(high: 0, low: 1), now: now, logger: Logger(label: "bench"))
+            repositories, node: NodeID(high: 0, low: 1), now: repositories.now, logger: Logger(label: "bench"))
         let taken = try await seconds { try await controller.pass() }
         guard try await repositories.placements.queue().items.isEmpty else {
             throw CoveyError(.failure, "some VMs were not placed")
