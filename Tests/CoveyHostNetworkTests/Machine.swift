@@ -68,6 +68,10 @@ final class Machine: Sendable {
         let ends = try Ends(tap: FileDescriptor(owning: outer), guest: FileDescriptor(owning: inner))
         self.ends = ends
         startThread(named: "machine") { ends.pump() }
+        // The bridge learns of the tap's carrier asynchronously, and drops its frames until then.
+        try await eventually("the bridge has enabled \(tap)") {
+            try await !host.output("ip", ["-details", "link", "show", tap]).contains("state disabled")
+        }
     }
 
     deinit { _ = eventfd_write(ends.stop.raw, 1) }
