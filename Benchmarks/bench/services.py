@@ -61,6 +61,8 @@ def time_failing(programs: str) -> float:
             cluster.script("off", "a")
             time.sleep(35)
             failures = json.loads(traffic.communicate(timeout=60)[0])["failures"]
+        for start, reason in failures:
+            print(f"  a request failed at {start - cut:.1f} s: {reason}", file=sys.stderr)
         return float(max([cut, *(start for start, _reason in failures)]) - cut)
 
 
