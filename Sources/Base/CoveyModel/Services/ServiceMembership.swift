@@ -1,7 +1,7 @@
 /// Makes a VM a replica of a service.
 package struct ServiceMembership: Hashable, Codable, Sendable {
     /// The steps by which a replica leaves, in order.
-    package enum Departure: String, Codable, Sendable {
+    package enum Departure: String, Codable, Sendable, CaseIterable {
         /// The nodes take it out of the cluster ports and DNS.
         case withdrawing
         /// Its connections finish.
