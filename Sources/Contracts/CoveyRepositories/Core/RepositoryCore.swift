@@ -17,6 +17,8 @@ final class RepositoryCore: Sendable {
     let epochs: NodeEpochs
     /// Decoded VM records.
     let decoded: DecodeCache
+    /// Every placement reads all reservations. About 4,000 fit.
+    let decodedReservations: DecodeCache
     /// For ``speculate(_:)``.
     let recent: RecentEntries
 
@@ -35,6 +37,7 @@ final class RepositoryCore: Sendable {
         slots = other?.slots ?? SlotReservations()
         epochs = other?.epochs ?? NodeEpochs()
         decoded = other?.decoded ?? DecodeCache()
+        decodedReservations = other?.decodedReservations ?? DecodeCache(limit: 1 << 20)
     }
 
     /// A copy whose writing transactions go through `write`.
