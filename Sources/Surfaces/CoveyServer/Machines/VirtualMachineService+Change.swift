@@ -8,7 +8,9 @@ extension VirtualMachineService {
         request: Covey_V1_UpdateVirtualMachineRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachineMutation {
         var change = try MachineChange(request)
-        guard !change.isEmpty else { throw CoveyError(.invalid, "the request changes nothing") }
+        guard !change.isEmpty else {
+            throw CoveyError(.invalid, "the request changes nothing", remedy: "covey vm set --help lists the settings")
+        }
         try Caller.acting.check(change, in: try Tenant(named: request.tenant))
         let machine = try await machine(request.tenant, request.name)
         try machine.checkIsNoReplica()

@@ -59,7 +59,10 @@ package struct NetworkService: Covey_V1_Networks.SimpleServiceProtocol, APIServi
         request: Covey_V1_UpdateNetworkRequest, context call: ServerContext
     ) async throws -> Covey_V1_Network {
         let change = try NetworkChange(request)
-        guard !change.isEmpty else { throw CoveyError(.invalid, "the request changes nothing") }
+        guard !change.isEmpty else {
+            throw CoveyError(
+                .invalid, "the request changes nothing", remedy: "covey network set --help lists the settings")
+        }
         try Caller.acting.check(change, in: try Tenant(named: request.tenant))
         try await context.checkSupported(change.egress)
         let networks = context.repositories.networks

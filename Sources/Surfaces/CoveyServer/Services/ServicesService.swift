@@ -69,7 +69,10 @@ struct ServicesService: Covey_V1_Services.SimpleServiceProtocol, APIService {
         let tenant = try Tenant(named: request.tenant)
         let change = try ServiceChange(request)
         var found = try await service(request.tenant, request.name)
-        guard change != ServiceChange() else { throw CoveyError(.invalid, "the request changes nothing") }
+        guard change != ServiceChange() else {
+            throw CoveyError(
+                .invalid, "the request changes nothing", remedy: "covey service update --help lists the settings")
+        }
         let requestID = context.requestID(request.requestID)
         let templates = TemplateResolution(
             context: context, tenant: tenant, requestID: requestID, dryRun: request.dryRun)

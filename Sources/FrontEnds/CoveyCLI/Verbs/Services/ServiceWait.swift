@@ -71,7 +71,9 @@ struct ServiceWait: Sendable {
         guard [.running, .stalled].contains(service.status.phase) else { return false }
         if service.spec.current.number != asked.spec.current.number {
             guard let failure = service.spec.failure else {
-                throw CoveyError(.conflict, "another command has changed the version of service \(name)")
+                throw CoveyError(
+                    .conflict, "another command has changed the version of service \(name)",
+                    remedy: "see the current one: covey service inspect \(name)")
             }
             throw CoveyError(
                 .failure, "service \(name): \(failure)",

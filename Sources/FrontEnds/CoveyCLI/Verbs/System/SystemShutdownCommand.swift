@@ -35,7 +35,7 @@ struct SystemShutdownCommand: ClientVerb {
         let columns: [Column<MachineShutdown>] = [
             Column("NAME") { $0.name },
             Column("STATE") {
-                if let node = $0.node { return "migrated to \(node)" }
+                if let node = $0.node { return "moved to \(node)" }
                 return cancel ? "restarting" : $0.isDone ? $0.phase.rawValue : "\($0.phase.rawValue), not stopped"
             },
         ]
