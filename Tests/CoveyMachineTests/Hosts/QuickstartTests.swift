@@ -23,6 +23,7 @@ struct QuickstartTests {
                 #"COVEY_BUILD="$1" COVEY_DEB_COMPRESSION=none scripts/build-deb "$2""#, host.programs.folder,
                 host.folder)
             let file = try #require(built.lines.last)
+            try await runScript(#"cd "$1"; sha256sum --check --strict "$2.sha256""#, host.folder, file)
             let installed = try await quickstart(host, file)
             #expect(installed.code == 0 && installed.lines.contains("ID=small"), "\(installed)")
 
