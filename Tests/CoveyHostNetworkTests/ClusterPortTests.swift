@@ -65,6 +65,21 @@ import Testing
         try await Client.connect(from: from, address, port, transport).ask("x")
     }
 
+    @Test("A node counts as alive only if a process closes the probe's connection")
+    func liveness() async throws {
+        let loopback = try #require(IPAddress("127.0.0.1"))
+        let listener = try listenTCP(SocketEndpoint(loopback, port: 0))
+        let node = NodeAddress(ip: loopback, port: try boundEndpoint(listener.raw).port)
+        let socket = listener.raw
+        async let answered = LivenessProbe(patience: .seconds(60)).answering([node])
+        try await eventually("the probe connects") { try acceptTCP(socket) != nil }
+        #expect(try await answered == [node])
+        // The kernel still accepts connections, as it does for a frozen daemon.
+        #expect(try await LivenessProbe(patience: .milliseconds(100)).answering([node]) == [])
+        shutdown(listener.raw, Int32(SHUT_RDWR))
+        #expect(try await LivenessProbe(patience: .seconds(60)).answering([node]) == [])
+    }
+
     @Test("A flow that is answered between its listing and its deletion is kept")
     func lateAnswer() async throws {
         try await Pair.with { pair in

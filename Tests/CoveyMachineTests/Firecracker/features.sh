@@ -1,5 +1,5 @@
 #!/bin/bash
-# Runs in the nested VM: Firecracker with several CPUs, disk limits, containers and MCP.
+# Runs in the nested VM: Firecracker with several CPUs, disk limits, containers, a service and MCP.
 # shellcheck disable=SC2317,SC2016 # The steps are called by name, and the guests expand their own scripts.
 # shellcheck source=Tests/CoveyMachineTests/Firecracker/steps.sh
 . /payload/steps.sh
@@ -58,6 +58,15 @@ containers() {
     docker rm web
 }
 
+service() {
+    covey service create --name site --cluster-port 8081:80 --ready http:80/ --min-ready 1s nginx
+    covey service update site -e VERSION=2
+    has_status "$(covey ps -q)" .driver firecracker
+    same 2 "$(guest "$(covey ps -q)" 'echo $VERSION')"
+    same 'from the image' "$(timeout 20 busybox wget -qO- http://127.0.0.1:8081/)"
+    covey service rm site
+}
+
 mcp() {
     python3 - <<'END'
 import json, subprocess, uuid
@@ -98,4 +107,4 @@ END
 # The daemon gives a VM at most the host's CPUs, and the instruction clock allows only one.
 echo 0-1 >/run/cpus
 mount --bind /run/cpus /sys/devices/system/cpu/online
-run_steps disk_limits several_cpus containers mcp remove_all
+run_steps disk_limits several_cpus containers service mcp remove_all

@@ -50,11 +50,17 @@ class Updates(unittest.TestCase):
         create()
         add_image("two")
         self.expect_dns()
+        log = hosts.DIRECTORY / "followed"
+        with log.open("w") as file:
+            follower = subprocess.Popen(hosts.covey_command("service logs -f web", on="c"), stdout=file)
+        self.addCleanup(follower.kill)
+        followed = set(names())
         for command, body in (("update web --image two", "two"), ("rollback web", "one")):
             with traffic() as bodies:
                 covey(f"service {command}", on="b")
             self.assertEqual(bodies, {"one", "two"})
             self.assertEqual(served(), {body})
+            followed.update(names())
             self.assertCountEqual(places(), "abc")
         with traffic():
             covey("service update web --replicas 2")
@@ -64,6 +70,8 @@ class Updates(unittest.TestCase):
         self.patch_kernels()
         covey("service rm web")
         self.assertEqual(covey("ps -a -q").stdout, "plain\n")
+        self.assertEqual(follower.wait(120), 0)
+        self.assertLessEqual(followed, {line.partition(" | ")[0] for line in log.read_text().splitlines()})
 
     def patch_kernels(self):
         covey("vm create --name plain one")
@@ -135,6 +143,10 @@ class Nodes(unittest.TestCase):
 
 
 class Volumes(unittest.TestCase):
+    def await_backup(self):
+        eventually(lambda: any(c["type"] == "BackedUp" and c["state"] == "true" for c in replicas()[0]["status"]["conditions"]))
+        self.assertIn(names()[0], covey("backup ls").stdout)
+
     def expect_data(self, on="a"):
         self.assertEqual([covey(f"exec {name} cat /data/f", on).stdout for name in names(on)], ["1\n", "2\n"])
 
@@ -142,11 +154,17 @@ class Volumes(unittest.TestCase):
         create("--replicas 2 --min-ready 1s --volume data:/data --ha --replicate 5s")
         for name in names():
             covey(f"exec {name} -- sh -c 'echo $COVEY_REPLICA >/data/f'")
+        key = hosts.DIRECTORY / "key"
+        key.write_text("only-for-this-test")
+        covey(f"backup store add offsite {hosts.DIRECTORY}/backups --password-file {key}")
+        covey(f"backup schedule {names()[0]} --every 1h --keep 2")
+        self.await_backup()
         with traffic():
             self.assertIn("stops before its successor starts", covey("service update web -e A=b").stderr)
             covey("service update web --replicas 1")
             covey("service update web --replicas 2")
         self.expect_data()
+        self.await_backup()
 
         eventually(lambda: all("replica" in vm["status"] for vm in replicas()))
         before = names()

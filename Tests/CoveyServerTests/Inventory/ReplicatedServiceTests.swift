@@ -1,5 +1,6 @@
 import CoveyModel
 import CoveyRepositories
+import CoveyTelemetry
 import Testing
 
 @testable import CoveyServer
@@ -12,6 +13,10 @@ import Testing
             try await web.create(replicas: 2)
             let first = try await web.settled()
             #expect(first[0].status.node != first[1].status.node)
+            let metrics = try await ClusterMetrics(context: cluster.context).collect(first).map(\.text).joined()
+            for (name, value) in ["desired_replicas": 2, "ready_replicas": 2, "updated_replicas": 2, "rolled_back": 0] {
+                #expect(metrics.contains("covey_service_\(name){tenant=\"default\",service=\"web\"} \(value)\n"))
+            }
 
             try await tenants.setQuota(of: .standard) { $0[.vms] = 2 }
             let refusal = await #expect(throws: CoveyError.self) { try await web.update { $0.force = true } }
