@@ -17,6 +17,12 @@ command -v micromamba >/dev/null || { echo "error: Compose 5 comes from conda-fo
 micromamba create -q -y -p "$PWD/conda" -c conda-forge 'docker-cli>=29' 'docker-compose>=5'
 python3 -m venv venv
 venv/bin/pip -q install docker==7.2.0 pytest pytest-timeout paramiko 'testcontainers==4.15.*' redis pg8000
+# The tutorials run `pip install`, which this image answers from a local directory.
+cp -al python python-pip
+rm -f python-pip/usr/lib/python3*/EXTERNALLY-MANAGED
+venv/bin/pip -q install --target python-pip/usr/lib/python3/dist-packages pip
+venv/bin/pip -q download --dest python-pip/wheels --only-binary :all: --python-version 3.11 psycopg2-binary
+printf '#!/bin/sh\nPIP_NO_INDEX=1 PIP_FIND_LINKS=/wheels exec python3 -m pip "$@"\n' | install /dev/stdin python-pip/usr/bin/pip
 # Later releases come without their tests.
 venv/bin/pip -q download --no-deps --no-binary docker docker==7.0.0
 mkdir docker-py

@@ -16,6 +16,9 @@ struct LongDockerAPITests {
     @Test("Compose and Testcontainers run real software")
     func projects() async throws { try await DockerClients.run("projects") }
 
+    @Test("the tutorial and the manual's Compose project print what they show, and leave nothing")
+    func manual() async throws { try await DockerClients.run("manual") }
+
     @Test("containers share a kernel, and each keeps its own life")
     func sharing() async throws { try await DockerClients.run("sharing") }
 

@@ -29,6 +29,9 @@ struct LongSandboxTests {
     @Test("stock clients use a secret that the VM never has")
     func secrets() async throws { try await SandboxClients.run(["vault"], images: [.dev], hasSites: true) }
 
+    @Test("the manual's sandbox with a secret prints what it shows")
+    func manual() async throws { try await SandboxClients.run(["manual"], images: [.dev], hasSites: true) }
+
     @Test("dev-docker builds an image and runs a container")
     func engine() async throws { try await SandboxClients.run(["engine"], images: [.docker], hasSites: true) }
 
