@@ -39,7 +39,8 @@ several_cpus() {
 }
 
 containers() {
-    docker create --name web -v site:/site -p 8080:80 nginx
+    # With a named volume it would get QEMU, so that other containers could join it.
+    docker create --name web -v /site -p 8080:80 nginx
     echo copied >/tmp/index.html
     docker cp /tmp/index.html web:/site/
     docker start web
@@ -55,7 +56,7 @@ containers() {
     docker stop web
     docker commit web kept
     same root "$(docker run --rm kept cat /mark)"
-    docker rm web
+    docker rm -v web
 }
 
 service() {
