@@ -144,7 +144,10 @@ class Nodes(unittest.TestCase):
 
 class Volumes(unittest.TestCase):
     def await_backup(self):
-        eventually(lambda: any(c["type"] == "BackedUp" and c["state"] == "true" for c in replicas()[0]["status"]["conditions"]))
+        def conditions():
+            return {condition["type"]: condition["state"] for condition in replicas()[0]["status"]["conditions"]}
+
+        eventually(lambda: conditions().get("BackedUp") == "true")
         self.assertIn(names()[0], covey("backup ls").stdout)
 
     def expect_data(self, on="a"):
