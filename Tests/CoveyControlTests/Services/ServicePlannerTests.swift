@@ -49,6 +49,11 @@ import Testing
         #expect(world.created == (hasData ? 3 : 4))
     }
 
+    @Test(
+        "a ready replica stays while the one that would serve in its place is unproven",
+        arguments: [147_149_629_452_395, 147_149_629_452_822, 147_149_629_452_928] as [UInt64])
+    func unproven(seed: UInt64) throws { try history(seed) }
+
     @Test("generated histories keep the bounds on ready and total replicas, and converge")
     func histories() throws {
         for seed in getenv("COVEY_SOAK") == nil ? 0..<25 : (TestSeed.value >> 16)..<(TestSeed.value >> 16) + 2000 {

@@ -13,6 +13,8 @@ struct ServiceWorld {
     var drains = true
     private(set) var now = 0
     private(set) var created = 0
+    /// The plans that had actions, for the report of a failure.
+    private var trace: [(second: Int, spec: ServiceSpec, plan: ServicePlanner.Plan)] = []
     private var ages: [MachineID: Int] = [:]
 
     init(replicas: Int, hasData: Bool = false) throws {
@@ -80,8 +82,17 @@ struct ServiceWorld {
         if plan.status.phase == .running, spec.current.machine.image != "crash" {
             floor = spec.replicas - (hasData ? 1 : 0)
         }
+        if !plan.actions.isEmpty { trace.append((now, spec, plan)) }
         for action in plan.actions.prefix(limit) { try perform(action) }
-        if ready < floor { throw CoveyError(.failure, "\(ready) of \(floor) are ready after \(plan)") }
+        guard ready < floor else { return }
+        let lines = ["\(ready) of \(floor) are ready at \(now) s, after:"] + trace.suffix(15).map(describe)
+        throw CoveyError(.failure, lines.joined(separator: "\n"))
+    }
+
+    private func describe(second: Int, spec: ServiceSpec, plan: ServicePlanner.Plan) -> String {
+        let replicas = plan.status.replicas.map { "\($0.name) v\($0.version) \($0.state)" }
+        let wanted = "\(spec.replicas) of v\(spec.current.number) (\(spec.current.machine.image))"
+        return "\(second) s, \(wanted): \(replicas) \(plan.actions)"
     }
 
     private func isReachable(_ replica: VirtualMachine) -> Bool {

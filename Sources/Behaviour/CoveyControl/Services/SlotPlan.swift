@@ -3,6 +3,7 @@ internal import CoveyModel
 /// Decides which replicas are created, and which begin to leave.
 ///
 /// It creates none beyond one more than the wanted count, and replaces ready replicas one at a time.
+/// Only a proven replica takes the place of a ready one, whatever their versions: an unproven one may still crash.
 struct SlotPlan {
     let replicas: [ReplicaView]
     private(set) var actions: [ServiceAction] = []
@@ -50,7 +51,7 @@ struct SlotPlan {
             return
         }
         if reachable.count > 1 {
-            for other in reachable.dropFirst() { withdraw(other) }
+            for other in reachable.dropFirst() where old.isProven || !other.isReady { withdraw(other) }
         } else if old.isReady {
             queue.append(old)
         } else {
@@ -58,13 +59,13 @@ struct SlotPlan {
         }
     }
 
-    /// A surplus replica that can stand in for one that is not ready stays until that is.
+    /// A surplus replica that can stand in for one that is not proven stays until that is.
     private mutating func scaleDown() {
-        let serving = Set(replicas.filter { $0.isReady && $0.slot <= spec.replicas }.map(\.slot))
+        let serving = Set(replicas.filter { $0.isProven && $0.slot <= spec.replicas }.map(\.slot))
         var missing = spec.replicas - serving.count
         for replica in active where replica.slot > spec.replicas {
             if missing > 0, replica.isReady, !replica.isDisplaced, !stopsFirst(replica) {
-                missing -= 1
+                if replica.isProven { missing -= 1 }
             } else {
                 withdraw(replica)
             }
@@ -79,7 +80,7 @@ struct SlotPlan {
         guard let old = queue.first, reachable.allSatisfy({ $0.needsSuccessor || $0.isProven }) else { return }
         if !stopsFirst(old) {
             create(old.slot)
-        } else if wanted.count(where: \.isReady) == spec.replicas {
+        } else if wanted.count(where: { $0.isProven || $0.id == old.id }) == spec.replicas {
             actions.append(.makeRoom(old.id, slot: old.slot))
         }
     }
