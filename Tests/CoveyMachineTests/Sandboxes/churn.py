@@ -10,9 +10,12 @@ from pathlib import Path
 from e2b import Sandbox
 from support import Case, covey, eventually, restart_daemon
 
+# The daemon is under test. Under emulation, 300 starts of the systemd in `dev` would exceed a shard's time.
+IMAGE = "busybox"
+
 
 def uses_boot_template():
-    with Sandbox.create() as box:
+    with Sandbox.create(IMAGE) as box:
         return '"template"' in covey("vm", "timeline", box.sandbox_id, "-o", "json")
 
 
@@ -23,9 +26,9 @@ class Churn(Case):
         restarting, restarted, pids, memory = threading.Event(), threading.Event(), [], {}
 
         def use(number, key):
-            with Sandbox.create(timeout=120, idempotency_key=key, request_timeout=300) as box:
-                box.files.write("n", str(number))
-                self.assertEqual(box.commands.run("cat n").stdout, str(number))
+            with Sandbox.create(IMAGE, timeout=120, idempotency_key=key, request_timeout=300) as box:
+                box.files.write("/tmp/n", str(number))
+                self.assertEqual(box.commands.run("cat /tmp/n", shell=["/bin/sh", "-c"]).stdout, str(number))
 
         def step(number):
             if number == 50:
