@@ -33,10 +33,10 @@ struct Reservations: Sendable {
     func list(_ prefix: StoreKey) async throws -> [NodeID: [Reservation]] {
         var found: [NodeID: [Reservation]] = [:]
         for entry in try await core.store.list(prefix).entries {
-            let reservation = try? core.decodedReservations.value(of: entry) {
-                try Reservation.format.decode(entry.value)
+            let decoded = try? core.decodedReservations.value(of: entry) {
+                (KeySpace.reservingNode(entry.key), try Reservation.format.decode(entry.value))
             }
-            guard let node = KeySpace.reservingNode(entry.key), let reservation else { continue }
+            guard case (let node?, let reservation)? = decoded else { continue }
             found[node, default: []].append(reservation)
         }
         return found

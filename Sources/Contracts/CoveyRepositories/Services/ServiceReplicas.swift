@@ -1,6 +1,6 @@
 package import CoveyModel
 
-/// What the service controller reads and writes. No call's cost grows with the number of services.
+/// What the service controller reads and writes. Only placing a replica costs more with more VMs.
 package struct ServiceReplicas: Sendable {
     let core: RepositoryCore
     private var table: ResourceTable<ReplicatedService> { ResourceTable(core: core) }
