@@ -46,6 +46,28 @@ struct RestoreTests {
         }
     }
 
+    @Test("a VM that has left a volume behind starts without it, and the volume keeps its data")
+    func leftBehind() async throws {
+        try await AgentCluster.with { cluster in
+            let volume = try await cluster.addVolume("data", on: cluster.a)
+            let id = try await cluster.addMachine("web", on: cluster.a, volume: volume)
+            let backup = try await cluster.backup()
+            try await cluster.stop(id)
+            _ = try await cluster.repositories.volumes.detach(volume, from: id, requestID: "detach")
+            try await cluster.start(id)
+            try await cluster.migrate(id, to: cluster.b, .cold)
+            try await cluster.wait(id) { $0.status.phase == .running }
+
+            try await cluster.restore(backup)
+            try await cluster.wait(id) { $0.status.phase == .running && $0.spec.volumes.isEmpty }
+            try await cluster.stop(id)
+            try await cluster.start(id)
+            #expect(cluster.vmms(of: id) == ["b"])
+            #expect(try await cluster.repositories.volumes.get(volume).spec.attachments.isEmpty)
+            #expect(try cluster.read(cluster.a.path(volume)) == "data")
+        }
+    }
+
     @Test("a VM that has failed over keeps its new disks, and the old ones can be recovered")
     func failedOver() async throws {
         try await AgentCluster.with { cluster in

@@ -34,6 +34,32 @@ extension RestoreCorrection {
         }
     }
 
+    /// A VM and its volumes move together, so a volume whose data is on another node was detached after the backup.
+    /// One that the last run on the VM's node had stays attached: the start then fails, and the operator decides.
+    func detachDistantVolumes(from id: MachineID) async throws {
+        try await change(id) { loaded, draft in
+            let status = loaded.status
+            guard let copy = current(of: loaded.resource), copy.node == status.node, loaded.record.spec.service == nil
+            else { return status }
+            var distant: [VolumeMount] = []
+            for mount in loaded.record.spec.volumes {
+                guard let volumeID = mount.volumeID, copy.item.machine?.volumes.contains(volumeID) == false,
+                    let volume = try await ifFound({ try await Volumes(core).get(volumeID) }),
+                    volume.status.state == .ready, volume.status.node != copy.node
+                else { continue }
+                distant.append(mount)
+            }
+            guard !distant.isEmpty else { return status }
+            loaded.record.spec.volumes.removeAll(where: distant.contains)
+            try await Volumes(core).takeAll(distant, from: id, &draft)
+            let names = distant.map(\.volume).joined(separator: ", ")
+            let message = "the store was restored, and these volumes are on another node: \(names)"
+            try await machines.table.tell([Happening(.volumeDetached, message, detail: "restore")], loaded, &draft)
+            try machines.table.change(&loaded, &draft)
+            return status
+        }
+    }
+
     /// Whether the backup was taken during a move whose files its new node has yet to put in place.
     func isArriving(_ machine: VirtualMachine) -> Bool {
         guard let move = machine.status.move, newest(of: machine) == move.number else { return false }

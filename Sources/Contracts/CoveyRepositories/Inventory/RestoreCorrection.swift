@@ -34,6 +34,9 @@ struct RestoreCorrection {
             let user = machines.first { $0.metadata.id == volume.spec.attachments.first?.machine }
             try await correct(volume.metadata.id, usedOn: user?.status.node)
         }
+        for machine in machines where !machine.spec.volumes.isEmpty && !isArriving(machine) {
+            try await detachDistantVolumes(from: machine.metadata.id)
+        }
         for snapshot in try await Snapshots(core).list().items { try await correct(snapshot) }
         for image in try await Images(core).list().items {
             try await change(image.metadata.id) { loaded, _ in
