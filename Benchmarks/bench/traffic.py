@@ -19,8 +19,15 @@ LONGEST_RUN = 2400
 FIRST_REQUESTS = 30
 
 
+def connect(host: str, timeout: float) -> socket.socket:
+    try:
+        return socket.create_connection((host, 80), timeout)
+    except OSError as error:
+        raise OSError(f"cannot connect: {error}") from error
+
+
 def fetch(host: str, timeout: float, hold: float) -> str:
-    with socket.create_connection((host, 80), timeout) as connection:
+    with connect(host, timeout) as connection:
         connection.sendall(b"GET / HTTP/1.0\r\n")
         time.sleep(hold)
         connection.sendall(b"\r\n")
