@@ -131,7 +131,8 @@ struct SnapshotsTests {
             var content = MachineSpec(image: "debian", wanted: .paused)
             content.pool = pool.metadata.id
             let made = try await fixture.machines.create(
-                .standard, name: "wait-\(number)", spec: content, node: fixture.node, requestID: "w\(number)")
+                .standard, name: "wait-\(number)", spec: content, node: fixture.node, ttl: .seconds(30),
+                requestID: "w\(number)")
             try await fixture.machines.updateStatus(made.machine.metadata.id) { $0.phase = .paused }
         }
         let names = try await withThrowingTaskGroup(of: String?.self) { group in
@@ -148,6 +149,7 @@ struct SnapshotsTests {
         for name in names.compactMap({ $0 }) {
             let machine = try await fixture.machines.get(.standard, name)
             #expect(machine.spec.pool == nil && machine.spec.wanted == .running && machine.spec.removeWhenStopped)
+            #expect(machine.spec.expiresAt == nil)
             let again = try await pools.take(
                 pool, as: name, PoolClaim(removeWhenStopped: true), requestID: "t\(name.dropFirst(4))")
             #expect(again?.machine.metadata.id == machine.metadata.id)

@@ -145,6 +145,8 @@ package struct Pools: ResourceRepository {
             guard loaded.resource.isReadyInPool(boot: boot), !loaded.record.spec.deleting else { return nil }
             loaded.record.spec.pool = nil
             claim.apply(to: &loaded.record.spec)
+            // A TTL that it was given while it waited is not the claimant's.
+            loaded.record.spec.expiresAt = nil
             if let ttl = claim.ttl { loaded.record.spec.setTTL(ttl, at: core.now()) }
             loaded.record.spec.wantStart(cold: false)
             loaded.record.labels[Pool.label] = nil
