@@ -31,7 +31,7 @@ extension Operator {
                 Step(host: step.host, action: .covey(["vm", "protect", "--off", name], .exposes(name))))
         }
         let mustSucceed = records.members.allSatisfy { $0 == node || hosts[$0]?.isHealthy == true }
-        let replicated = machines.filter { $0.replica != nil && $0.spec.expiresAt == nil }.map(\.metadata.name)
+        let replicated = machines.filter { $0.replica != nil && $0.spec.expiresAt == nil }.flatMap(lasting)
         var reply: Reply?
         try await eventually { me in
             guard me.records.members.contains(node) else { return }
@@ -41,11 +41,17 @@ extension Operator {
             }
         }
         try await eventually { me in
-            guard mustSucceed, let name = replicated.first(where: { me.records.machine($0) == nil }) else { return }
-            throw Violation(.removesLostNode, "vm \(name) had a replica, and is gone")
+            let names = me.records.machines.map(\.metadata.name) + me.records.volumes.map(\.metadata.name)
+            guard mustSucceed, let name = replicated.first(where: { !names.contains($0) }) else { return }
+            throw Violation(.removesLostNode, "\(name) had a replica, and is gone")
         }
         if hosts[node]?.isLost == true, !records.members.contains(node) { hosts[node] = nil }
         return reply
+    }
+
+    /// What must outlast a failover. A service may replace its VM at any time, but keeps the volumes.
+    private func lasting(of machine: VirtualMachine) -> [String] {
+        machine.spec.service == nil ? [machine.metadata.name] : machine.spec.writableVolumes.map(\.volume)
     }
 
     private mutating func force(_ node: String, _ step: Step) async throws -> Reply? {
