@@ -35,15 +35,16 @@ extension RestoreCorrection {
     }
 
     /// A VM and its volumes move together, so a volume whose data is on another node was detached after the backup.
-    /// One that the last run on the VM's node had stays attached: the start then fails, and the operator decides.
+    /// One that the VM's last run or move had stays attached: the start then fails, and the operator decides.
     func detachDistantVolumes(from id: MachineID) async throws {
         try await change(id) { loaded, draft in
             let status = loaded.status
             guard let copy = current(of: loaded.resource), copy.node == status.node, loaded.record.spec.service == nil
             else { return status }
+            let used = (copy.item.machine?.volumes ?? []) + (copy.item.machine?.move?.volumes ?? [])
             var distant: [VolumeMount] = []
             for mount in loaded.record.spec.volumes {
-                guard let volumeID = mount.volumeID, copy.item.machine?.volumes.contains(volumeID) == false,
+                guard let volumeID = mount.volumeID, !used.contains(volumeID),
                     let volume = try await ifFound({ try await Volumes(core).get(volumeID) }),
                     volume.status.state == .ready, volume.status.node != copy.node
                 else { continue }
