@@ -10,7 +10,7 @@ from pathlib import Path
 from e2b import Sandbox
 from support import Case, covey, eventually, restart_daemon
 
-# The daemon is under test. Under emulation, 300 starts of the systemd in `dev` would exceed a shard's time.
+# The daemon is under test, and this image takes the least CPU time to start.
 IMAGE = "busybox"
 
 
