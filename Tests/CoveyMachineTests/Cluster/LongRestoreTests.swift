@@ -31,6 +31,7 @@ struct LongRestoreTests {
             try await b.succeed("node", "drain", "a")
             try await b.succeed("node", "rm", "a")
             try await awaitOneVoter(b)
+            try await expectRefusal(of: backup, on: c, naming: b)
             try await restore(backup, on: [b, c])
             try await awaitOneVoter(b)
             try await expectSuspended(through: b)
@@ -74,14 +75,24 @@ struct LongRestoreTests {
         }
     }
 
+    private func expectRefusal(of backup: String, on worker: LocalCluster.Host, naming voter: LocalCluster.Host)
+        async throws
+    {
+        try await worker.stop()
+        for arguments in ["\(backup) --replace", "--survivor"] {
+            let refused = try await worker.restore(arguments)
+            #expect(refused.code == 4 && refused.error.contains("on a voter: \(voter.address)"), "\(refused)")
+        }
+        try await worker.start()
+    }
+
     /// Restores on the first of the hosts.
     private func restore(_ backup: String, on hosts: [LocalCluster.Host]) async throws {
         for host in hosts { try await host.stop() }
         let first = try #require(hosts.first)
-        let command = "\(first.cluster.programs.covey) cluster restore \(backup) --replace --root \(first.root)"
         // The nodes count as present until their leases end.
         try await eventually("the backup is restored", within: .seconds(120)) {
-            try await first.shell(command).code == 0
+            try await first.restore("\(backup) --replace").code == 0
         }
         for host in hosts { try await host.start() }
     }

@@ -50,6 +50,11 @@ struct LocalCluster: Sendable {
             try await cluster.script(["in", name, "sh", "-c", script])
         }
 
+        /// Runs `cluster restore` on the root of its stopped daemon.
+        func restore(_ arguments: String) async throws -> Outcome {
+            try await shell("\(cluster.programs.covey) cluster restore \(arguments) --root \(root)")
+        }
+
         func start(faultPoint: String? = nil, store: String? = nil, waits: Bool = true) async throws {
             try await cluster.script(["start", name], faultPoint: faultPoint, store: store)
             guard faultPoint == nil, waits else { return }

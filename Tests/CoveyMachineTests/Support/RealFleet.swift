@@ -138,9 +138,11 @@ final class RealFleet: Fleet {
 
     func restore(_ file: String, on name: String) async throws {
         try await pass(.seconds(15))
-        let host = try host(name)
-        let restored = try await host.shell(
-            "\(cluster.programs.covey) cluster restore \(file) --replace --root \(host.root)")
+        var restored = try await host(name).restore("\(file) --replace")
+        // A worker refuses, and names the voter.
+        if restored.code == 4, let voter = cluster.hosts.first(where: { restored.error.contains($0.address) }) {
+            restored = try await voter.restore("\(file) --replace")
+        }
         try #require(restored.code == 0, "\(restored)")
     }
 

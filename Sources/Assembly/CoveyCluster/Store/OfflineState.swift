@@ -62,6 +62,7 @@ package struct OfflineState: Sendable {
         try makeFolder(folder)
         let lock = try await RootLock(folder)
         defer { lock.release() }
+        try refuseWorker()
         if let record = try StoreRecord.load(folder), !replaces { try record.check(address) }
         let isMember = try ClusterFiles(state: folder).load() != nil
         if !isMember { try takeIdentity(header, summary) }
@@ -90,6 +91,15 @@ package struct OfflineState: Sendable {
         try StoreRecord(store: name, incarnation: incarnation).save(folder)
         try MoveRecord.remove(folder)
         return Restored(store: name, keys: summary.count, revision: header.revision, incarnation: incarnation)
+    }
+
+    /// A worker has no etcd member, so a restore would start one that the cluster never sees.
+    private func refuseWorker() throws {
+        guard let membership = try ClusterFiles(state: folder).load(), !membership.isVoter, membership.store == nil
+        else { return }
+        throw CoveyError(
+            .conflict, "this node is a worker, and only a voter can restore the cluster's state",
+            remedy: "run the command on a voter: \(membership.voters.joined(separator: ", "))")
     }
 
     /// What other daemons keep in a store is not this root's to take away. Errors: ``ErrorCode/conflict``.
@@ -260,6 +270,7 @@ package struct OfflineState: Sendable {
         try makeFolder(run)
         let lock = try await RootLock(folder)
         defer { lock.release() }
+        try refuseWorker()
         guard let identity = try Identity.find(folder) else {
             throw CoveyError(
                 .notFound, "there is no root in \(folder)",
