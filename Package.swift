@@ -404,7 +404,8 @@ let suites: [Target] = [
             // The report reads the test bundle. Otherwise this would compile the tests again after every change.
             + (measuresCoverage ? ["covey"] : []),
         exclude: [
-            "Backups", "Docker", "Firecracker", "Sandboxes", "Internet", "Images", "Manual/follow.py", "Services",
+            "Backups", "Docker", "Firecracker", "Sandboxes", "Internet", "Images", "Manual/follow.py", "Packages",
+            "Services",
         ]),
 ]
 

@@ -16,12 +16,13 @@ STEPS = {
     "packages": r"^(?!Covey(Control|Daemon|Docker|E2B|Model|OIDC|Stacks|Store)Tests)",
     "web": r"\.(Web\w+|OpenAPIConformance|\w*Availability|RealSoftware|LongService|LongFirecracker(Feature)?)Tests/",
     "monitoring": r"\.(Availability|Batch)Tests/",
-    "sandboxes": r"\.(Long|LongFirecracker)?SandboxTests/",
+    "sandboxes": r"\.(Long|LongFirecracker)?SandboxTests/|\.LongPackageUpgradeTests/",
     "backups": r"\.LongBackupTests/",
     "keepalived": r"\.LongAddressTests/",
     "wireguard": r"\.LongServiceTests/wireGuard",
-    "previous": r"\.Long(Cluster)?UpgradeTests/",
-    "debs": r"\.Long(KVM|Package)Tests/",
+    "previous": r"\.Long(Cluster|Package)?UpgradeTests/",
+    "previous_deb": r"\.LongPackageUpgradeTests/",
+    "debs": r"\.Long(Install|KVM|Package|PackageUpgrade)Tests/",
 }
 
 

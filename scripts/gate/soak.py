@@ -45,6 +45,8 @@ LONG_SHARDS = {
     "memory": r"\.MemoryTests/filled",
     "migration": r"\.QEMUMigrationTests/",
     "package": r"\.LongPackageTests/",
+    "package-install": r"\.LongInstallTests/",
+    "package-upgrade": r"\.LongPackageUpgradeTests/",
     "restore": r"\.LongRestoreTests/",
     "runbook": r"\.LongRunbookTests/",
     "sandbox-jupyter": r"\.LongSandboxTests/interpreter",

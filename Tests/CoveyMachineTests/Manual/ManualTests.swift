@@ -33,11 +33,7 @@ struct ManualTests {
         try await cluster.a.succeed("kernel", "import", cluster.programs.kernelPackage)
         for (image, name) in images {
             let archive = "\(cluster.directory)/\(image).tar"
-            let copy: [String] = [
-                "skopeo", "--insecure-policy", "copy", "-q", "--src-tls-verify=false",
-                "docker://\(fixture.registry)/\(image)", "oci-archive:\(archive)",
-            ]
-            try await SoftwareScope.build(fixture.network.enterHost + copy)
+            try await fixture.export(image, to: archive)
             try await cluster.a.succeed("image", "import", archive, name)
         }
     }

@@ -16,6 +16,15 @@ struct SoftwareScope: SuiteTrait, TestScoping {
         func client(_ command: String) async throws -> String {
             try await network.succeed("chroot \(root) env LC_ALL=C \(command)").text
         }
+
+        /// Writes an image as an OCI archive.
+        func export(_ image: String, to archive: String) async throws {
+            let copy: [String] = [
+                "skopeo", "--insecure-policy", "copy", "-q", "--src-tls-verify=false",
+                "docker://\(registry)/\(image)", "oci-archive:\(archive)",
+            ]
+            try await SoftwareScope.build(network.enterHost + copy)
+        }
     }
 
     @TaskLocal static var current: Fixture?

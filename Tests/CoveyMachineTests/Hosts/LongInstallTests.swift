@@ -1,0 +1,41 @@
+import CoveySystem
+import Glibc
+import Testing
+
+@Suite("The Debian package on a minimal Debian without Swift", .tags(.machine), .serialized)
+struct LongInstallTests {
+    @Test("on Debian 12 it runs a VM at once, keeps it through restarts of the units and an upgrade, and is purged")
+    func debian12() async throws { try await runOnDebian("bookworm", "fresh") }
+
+    @Test("on Debian 13 it does the same")
+    func debian13() async throws { try await runOnDebian("trixie", "fresh") }
+}
+
+@Suite("A cluster is upgraded with the Debian package", .tags(.machine), SoftwareScope())
+struct LongPackageUpgradeTests {
+    @Test("a Compose project, a paused sandbox, a replicated PostgreSQL and tasks neither restart nor lose anything")
+    func workloads() async throws {
+        let fixture = try #require(SoftwareScope.current)
+        let image = "\(fixture.host.folder)/postgres.tar"
+        try await fixture.export("postgres", to: image)
+        try await runOnDebian("bookworm", "upgrade", ["IMAGE": image, "DOCKER": try await DockerClients.prefix()])
+    }
+}
+
+/// Runs a Python module of the directory `Packages`, with the packages that `./test --soak` builds.
+private func runOnDebian(_ suite: String, _ module: String, _ variables: [String: String] = [:]) async throws {
+    let scripts = "\(Programs.checkout)/Tests/CoveyMachineTests/Packages"
+    let fixture = try await RunCache.persistent("host-\(suite)", recipe: readText("\(scripts)/root.sh")) {
+        try await SoftwareScope.build(["\(scripts)/root.sh", "\($0)/root", suite])
+    }
+    var environment = variables
+    environment["ROOT"] = "\(fixture)/root"
+    environment["PYTHONPATH"] = scripts
+    for name in ["COVEY_PACKAGE", "COVEY_PACKAGE_NEXT", "COVEY_PACKAGE_PREVIOUS"] {
+        environment[name] = getenv(name).map { String(cString: $0) }
+    }
+    let outcome = try await runProgram(
+        "python3", ["-B", "-m", "unittest", module], environment: environment, limit: .seconds(2400))
+    print(outcome.text)
+    #expect(outcome.code == 0, "\(outcome.error)")
+}

@@ -1,0 +1,180 @@
+"""Three hosts go from COVEY_PACKAGE_PREVIOUS to COVEY_PACKAGE while they work.
+
+ROOT is their root file system, DOCKER the prefix of Docker's clients, and IMAGE an archive of the PostgreSQL image,
+which also has nginx and Redis.
+"""
+
+import contextlib
+import json
+import os
+import shlex
+import subprocess
+import sys
+import time
+import unittest
+from datetime import UTC, datetime
+
+from hosts import HERE, Host, Switch, eventually, run
+
+CHECKOUT = HERE.parents[2]
+COMPOSE = 'eval "$(covey docker env)"; docker compose'
+# Task N writes over one connection until more than N nodes are upgraded, so each upgrade meets running and queued tasks.
+TASKS = 5
+TASK = """
+    { while echo "insert into writes values ($COVEY_TASK_INDEX);
+        select count(*) > least($COVEY_TASK_INDEX, 2) as done from upgraded \\gset
+        \\if :done
+        \\q
+        \\endif"; do sleep 1; done; } | psql -q -h db.vm -U postgres -v ON_ERROR_STOP=1 && echo task $COVEY_TASK_INDEX
+"""
+
+
+class Upgrade(unittest.TestCase):
+    maxDiff = None
+
+    def test(self):
+        with Switch() as self.switch:
+            for step in (
+                self.install,
+                self.form_cluster,
+                self.start_project,
+                self.pause_sandbox,
+                self.start_database,
+                self.queue_tasks,
+                self.upgrade,
+                self.check_tasks,
+                self.check_project,
+                self.check_sandbox,
+                self.check_failover,
+            ):
+                print(time.strftime("%T"), step.__name__, flush=True)
+                step()
+
+    def install(self):
+        package = os.environ["COVEY_PACKAGE_PREVIOUS"]
+        self.a = Host(self.switch, "a", os.environ["ROOT"])
+        needed = shlex.quote(run("dpkg-deb", "-f", package, "Depends"))
+        self.a.sh(f"apt-get update; apt-get satisfy -y --no-install-recommends etcd-server {needed}")
+        self.a.sh("mkdir /etc/covey; echo COVEY_GUEST_KERNEL_ARGUMENTS=norandmaps >/etc/covey/environment")
+        self.b = Host(self.switch, "b", self.a.root)
+        self.c = Host(self.switch, "c", self.a.root)
+        self.hosts = [self.a, self.b, self.c]
+        for host in self.hosts:
+            host.sh(f"dpkg -i {host.take(package)}")
+
+    def form_cluster(self):
+        token = self.a.sh(f"covey cluster init -q --advertise {self.a.address}")
+        for host in (self.b, self.c):
+            host.sh(f"covey cluster join --advertise {host.address} --token {token}")
+        self.await_nodes()
+        self.a.sh("covey kernel import debian")
+        self.a.sh(f"covey image import {self.a.take(os.environ['IMAGE'])} software")
+
+    def start_project(self):
+        run("cp", "-a", f"{os.environ['DOCKER']}/bin", f"{os.environ['DOCKER']}/libexec", self.a.root / "usr/local")
+        self.a.take(HERE / "compose.yaml")
+        self.a.sh(f"mkdir site; echo shop >site/index.html; {COMPOSE} up -d")
+        eventually(lambda: self.redis("set basket apples") == "OK")
+        self.containers = self.a.sh(f"{COMPOSE} ps -q")
+
+    def pause_sandbox(self):
+        self.a.sh("covey tenant create agents; covey kernel share; covey image share software")
+        self.key = self.a.read("e2b env --no-build --tenant agents")
+        self.sandbox = self.run_sdk()
+
+    def start_database(self):
+        self.c.sh(
+            "covey volume create db --size 512M; covey run -d --name db --ha --replicate 15s --ready tcp:5432 --health none "
+            "--volume db:/var/lib/postgresql/data -e POSTGRES_PASSWORD=for-tests --wait ready --timeout 10m software"
+        )
+
+    def queue_tasks(self):
+        self.sql("create table writes (task int); create table upgraded (node text)")
+        self.await_replica()
+        self.b.sh(
+            f"covey task run -d --name batch --count {TASKS} --parallel 2 -e PGPASSWORD=for-tests "
+            f"software bash -c {shlex.quote(TASK)}"
+        )
+
+    def upgrade(self):
+        before = self.runs()
+        with self.traffic():
+            for number, host in enumerate(self.hosts):
+                eventually(lambda n=number: self.sql("select count(distinct task) from writes") == str(n + 2))
+                host.install(os.environ["COVEY_PACKAGE"])
+                self.await_nodes()
+                self.await_replica()
+                self.assertEqual(self.runs(), before)
+                self.assertEqual(self.redis("get basket"), "apples")
+                self.sql(f"insert into upgraded values ('{host.name}')")
+        for host in self.hosts:
+            self.assertEqual(host.programs(), ["/usr/lib/covey/covey", "/usr/lib/covey/covey-guard"])
+        eventually(lambda: not self.a.read("cluster status")["warnings"])
+
+    def check_tasks(self):
+        self.a.sh("covey task wait batch")
+        for index in range(TASKS):
+            self.assertEqual(self.a.sh(f"covey task logs batch.{index}"), f"task {index}")
+            self.assertEqual(len(self.a.read(f"task inspect batch.{index}")["status"]["attempts"]), 1)
+
+    def check_project(self):
+        before = self.runs()
+        self.assertEqual(self.a.sh(f"{COMPOSE} up -d; {COMPOSE} ps -q"), self.containers)
+        self.assertEqual(self.runs(), before)
+        for command in ("restart", "up -d --force-recreate"):
+            self.a.sh(f"{COMPOSE} {command}")
+            eventually(lambda: self.redis("get basket") == "apples")
+            self.assertEqual(self.a.sh(f"{COMPOSE} exec web cat /var/www/html/index.html"), "shop")
+        self.a.sh(f"{COMPOSE} down -v")
+
+    def check_sandbox(self):
+        self.assertEqual(self.run_sdk(self.sandbox), "memory disk")
+
+    def check_failover(self):
+        written = self.sql("select count(*) from writes")
+        self.await_replica()
+        self.assertEqual(self.a.read("vm inspect db")["status"]["node"], self.a.read("node inspect c")["metadata"]["id"])
+        self.c.power_off()
+        self.assertEqual(eventually(lambda: self.sql("select count(*) from writes")), written)
+
+    def sql(self, text):
+        return self.a.sh(f"timeout 60 covey exec db -- psql -U postgres -tAc {shlex.quote(text)}")
+
+    def redis(self, command):
+        return self.a.sh(f"{COMPOSE} exec web redis-cli -h cache {command}")
+
+    def run_sdk(self, *arguments):
+        variables = [f"{name}={value}" for name, value in self.key.items()]
+        python = CHECKOUT / ".build/sandboxes/bin/python"
+        return run(*self.a.enter_network, "env", "-i", *variables, python, HERE / "sandbox.py", *arguments)
+
+    def runs(self):
+        """What a restart of a VM would change."""
+        statuses = [self.a.read(f"vm inspect {name}")["status"] for name in ("db", "shop-web-1", "shop-cache-1")]
+        return [(status["node"], status["pid"], status["runGeneration"]) for status in statuses]
+
+    def await_nodes(self):
+        def is_ready(status):
+            return status["voter"] and any(c["type"] == "Ready" and c["state"] == "true" for c in status["conditions"])
+
+        eventually(lambda: sum(is_ready(node["status"]) for node in self.a.read("cluster status")["nodes"]) == 3)
+
+    def await_replica(self):
+        def is_current():
+            replica = self.a.read("vm inspect db")["status"].get("replica")
+            return replica and datetime.fromisoformat(replica["takenAt"]) > start
+
+        start = datetime.now(UTC)
+        eventually(is_current)
+
+    @contextlib.contextmanager
+    def traffic(self):
+        """Requests to the project's port from outside, of which none may fail."""
+        program = [sys.executable, "-I", CHECKOUT / "Benchmarks/bench/traffic.py", "60", self.a.address]
+        enter = ["nsenter", f"--net=/run/netns/{self.switch.namespace}"]
+        client = self.switch.start(*enter, *program, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        client.stdout.readline()
+        yield
+        result = json.loads(client.communicate(timeout=200)[0])
+        print(f"responses: {result['bodies']}, failures: {len(result['failures'])}", flush=True)
+        self.assertEqual((list(result["bodies"]), result["failures"][:10]), (["shop"], []))
