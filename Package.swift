@@ -414,9 +414,9 @@ let benchmarks: [Target] = [
     .executableTarget(
         name: "covey-bench",
         dependencies: [
-            "CoveyClient", "CoveyDNS", "CoveyNetwork", "CoveyNode", "CoveySQLiteStore", "CoveyEtcdStore",
+            "CoveyClient", "CoveyNetwork", "CoveyNode", "CoveySQLiteStore", "CoveyEtcdStore",
             "CoveyRepositories", "CoveyControl", "CoveyScheduler", "CoveyHostNetwork",
-            "CoveyTesting", "CoveyAPI", "CoveyModel", "CoveySystem", grdb, grpcCore, grpcPosix, logging, protobuf,
+            "CoveyTesting", "CoveyAPI", "CoveyModel", "CoveySystem", grpcCore, grpcPosix, logging, protobuf,
             grpcProtobuf, asyncHTTPClient, nioCore, nioHTTP1, nioSSL,
         ], path: "Benchmarks/covey-bench", swiftSettings: common)
 ]

@@ -112,41 +112,26 @@ def forks(daemon, rounds, programs):
     return figures
 
 
-def fork_many(daemon, rounds, programs, counts=(1, 10, 50)):
-    """fork-rate-N: N copies of an idle machine of 128 MiB by one `covey fork`, copies a second from its start to its end.
-    fork-memory-N: what one of N copies has of memory for itself, read after a second of rest; reference: what a machine that has
-    booted has. fork-host-N: what the machine and its N copies take of the host, their template once; reference: as many that
-    have booted."""
+def fork_memory(daemon, rounds, programs):
+    """Ten forks of an idle VM of 128 MiB by one `covey fork`. fork-memory-10: the private memory of one, after a second.
+    fork-host-10: that of the VM and its forks, with their template once. Reference: booted VMs."""
+    count = 10
     cold(daemon, "alone", "128M")
     time.sleep(1)
     whole = memory_of(daemon, ["alone"])[0][0]
     daemon.run("vm", "rm", "-f", "alone")
-    figures = []
-    for count in counts:
-        # A fork wants room for each copy: 48 MiB and an eighth of its memory.
-        if available() < count * 64 + 2048:
-            print(f"  left out: {count} copies, for which the host has no memory")
-            continue
-        cold(daemon, "source", "128M")
-        time.sleep(1)
-        taken, printed = timed(daemon, "fork", "source", "--count", str(count))
-        names = printed.split()
-        if count > 1:
-            figures.append(alone(f"fork-rate-{count}", [count / taken * 1000], "/s", better="more"))
-        time.sleep(1)
-        own, template = memory_of(daemon, ["source", *names])
-        figures += [
-            against(f"fork-memory-{count}", own[1:], [whole] * count, "MiB", "a machine that has booted",
-                    goal="at most 0.20"),
-            against(f"fork-host-{count}", [sum(own) + template], [whole * (count + 1)], "MiB", "as many that have booted"),
-        ]
-        daemon.run("vm", "rm", "-f", "source", *names, limit=300)
-    return figures
-
-
-def fork_memory(daemon, rounds, programs):
-    """fork-many with 10 forks only. fork-memory-10: the private memory of one fork. Reference: a booted VM."""
-    return fork_many(daemon, rounds, programs, counts=(10,))
+    cold(daemon, "source", "128M")
+    time.sleep(1)
+    taken, printed = timed(daemon, "fork", "source", "--count", str(count))
+    names = printed.split()
+    time.sleep(1)
+    own, template = memory_of(daemon, ["source", *names])
+    daemon.run("vm", "rm", "-f", "source", *names, limit=300)
+    return [
+        alone(f"fork-rate-{count}", [count / taken * 1000], "/s", better="more"),
+        against(f"fork-memory-{count}", own[1:], [whole] * count, "MiB", "a machine that has booted", goal="at most 0.20"),
+        against(f"fork-host-{count}", [sum(own) + template], [whole * (count + 1)], "MiB", "as many that have booted"),
+    ]
 
 
 def longest_silence(daemon, name, *arguments):

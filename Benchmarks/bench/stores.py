@@ -1,15 +1,10 @@
-"""Stores: SQLite and etcd, each beside a bare client doing the same."""
+"""An etcd on loopback, and calls of covey-bench."""
 import json
 import os
-import signal
 import socket
 import subprocess
 import tempfile
 import time
-
-from .figures import against, alone
-
-WORKS = ("put", "guarded", "writers", "get", "range")
 
 
 def free_ports(count):
@@ -58,12 +53,6 @@ class Etcd:
                 raise SystemExit(f"error: etcd is not healthy: see {self.folder}")
             time.sleep(0.2)
 
-    def leader(self):
-        for status in json.loads(self.control("endpoint", "status", "-w", "json").stdout):
-            if status["Status"]["leader"] == status["Status"]["header"]["member_id"]:
-                return self.clients.index(int(status["Endpoint"].rsplit(":", 1)[1]))
-        raise SystemExit("error: etcd has no leader")
-
     def __enter__(self):
         for index in range(len(self.clients)):
             self.start(index)
@@ -86,74 +75,3 @@ def bench(programs, *arguments):
 
 def milliseconds(values):
     return [value * 1000 for value in values]
-
-
-def store(_, rounds, programs):
-    """Values of 1,200 bytes; one caller, one call after the other, unless said otherwise. put: one key; guarded: one key,
-    compared with its revision; writers: 64 callers that put; get: one key; range: 1,000 keys at once. Rate: first call to
-    last answer; p50 and p99: each call to its answer. One etcd member on loopback, its data beside SQLite's file.
-    Reference: for SQLite one table, one commit a write, synchronous=FULL; for etcd the generated client, one connection."""
-    def figures(engine, reference, answer):
-        found = []
-        for work in WORKS:
-            for figure, unit, better in (("rate", "/s", "more"), ("p50", "ms", "less"), ("p99", "ms", "less")):
-                ours, bare = answer[f"ours {work} {figure}"], answer[f"bare {work} {figure}"]
-                if unit == "ms":
-                    ours, bare = milliseconds(ours), milliseconds(bare)
-                found.append(against(f"store-{engine}-{work}-{figure}", ours, bare, unit, reference, better=better))
-        return found
-
-    with tempfile.TemporaryDirectory(prefix="covey-bench-store-", dir="/var/tmp") as folder:
-        found = figures("sqlite", "bare SQLite commits", bench(programs, "store", folder, str(rounds)))
-    with Etcd(1) as etcd:
-        return found + figures("etcd", "the generated client", bench(programs, "store", etcd.address, str(rounds)))
-
-
-def watch_fanout(_, rounds, programs):
-    """1,000 watchers of one key in one process. Clock: the call of a write to the last watcher's event; -commit: the
-    write's answer to the last watcher's event. Reference for etcd: 1,000 streams of the generated client on one
-    connection."""
-    count = str(rounds * 4)
-    with tempfile.TemporaryDirectory(prefix="covey-bench-watch-", dir="/var/tmp") as folder:
-        sqlite = bench(programs, "watch-fanout", folder, "1000", count)
-    with Etcd(1) as etcd:
-        answer = bench(programs, "watch-fanout", etcd.address, "1000", count)
-    return [
-        alone("watch-fanout-sqlite", milliseconds(sqlite["ours"]), "ms"),
-        alone("watch-fanout-sqlite-commit", milliseconds(sqlite["ours-commit"]), "ms"),
-        against("watch-fanout-etcd", milliseconds(answer["ours"]), milliseconds(answer["bare"]), "ms",
-                "the generated client"),
-        alone("watch-fanout-etcd-commit", milliseconds(answer["ours-commit"]), "ms"),
-    ]
-
-
-def leader_kill(_, rounds, programs):
-    """Three members on loopback. Clock: SIGKILL of the leader to the first acknowledged write that was sent after it;
-    writes begin every 20 ms. Reference, on the same kill: the generated client, which begins a write through each member
-    every 20 ms: as soon as etcd itself can."""
-    ours, bare = [], []
-    with Etcd(3) as etcd:
-        for _ in range(max(rounds, 5)):
-            writers = {
-                kind: subprocess.Popen([f"{programs}/covey-bench", "steady-writes", kind, etcd.address, "14"],
-                                       stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-                for kind in ("ours", "bare")
-            }
-            time.sleep(3)
-            index = etcd.leader()
-            start = time.monotonic()
-            etcd.running[index].send_signal(signal.SIGKILL)
-            etcd.running[index].wait()
-            for kind, times in (("ours", ours), ("bare", bare)):
-                output, errors = writers[kind].communicate(timeout=60)
-                pairs = [line.split() for line in output.splitlines() if line.count(" ") == 1]
-                acked = [float(acked) for sent, acked in pairs if float(sent) > start]
-                if not acked:
-                    raise SystemExit(f"error: no write of {kind} was acknowledged after the kill: {errors[-300:]}")
-                times.append(min(acked) - start)
-            etcd.start(index)
-            etcd.await_health()
-    return [
-        against("leader-kill", milliseconds(ours), milliseconds(bare), "ms", "the generated client through every member"),
-        alone("leader-kill-bare", milliseconds(bare), "ms"),
-    ]

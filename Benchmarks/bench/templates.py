@@ -1,13 +1,10 @@
 """Starts from a boot template, against cold boots and bare QEMU."""
-import json
-import subprocess
 import tempfile
 import time
-from functools import partial
 
 from .daemon import Daemon, first_byte
-from .figures import Figure, against, alone, percentiles
-from .forks import available, memory_of, until
+from .figures import Figure, against, percentiles
+from .forks import memory_of
 from .rawqemu import RawQEMU
 
 STARTS = {"template": [], "cold": ["--cold"]}
@@ -64,35 +61,3 @@ def idle_memory(daemon: Daemon, _rounds: int, _programs: str) -> list[Figure]:
         each[way] = (sum(own) + shared) / len(names)
         daemon.run("vm", "rm", "-f", *names, limit=300)
     return [against("idle-memory", [each["template"]], [each["cold"]], "MiB", "a cold VM", goal="at most 0.33")]
-
-
-def all_ready(daemon: Daemon, count: int) -> bool:
-    # Asking more often would slow the guests.
-    time.sleep(0.5)
-    machines = json.loads(daemon.run("vm", "ls", "-o", "json"))["items"]
-    conditions = [condition for machine in machines for condition in machine["status"]["conditions"]]
-    return sum(condition.get("reason") == "Started" for condition in conditions) == count
-
-
-def concurrent_starts(daemon: Daemon, _rounds: int, _programs: str) -> list[Figure]:
-    """Until all of N VMs that are created at once are ready."""
-    figures = []
-    for count in (1, 10, 50):
-        if available() < count * 256 + 2048:
-            print(f"  left out: {count} VMs, for which the host has too little memory")
-            continue
-        names = [f"vm{number}" for number in range(count)]
-        for way, options in STARTS.items():
-            start = time.monotonic()
-            clients = [
-                subprocess.Popen([daemon.covey, "vm", "create", "-q", "--name", name, *options, "busybox"],
-                                 env=daemon.environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-                for name in names]
-            if late := sum(client.wait(timeout=600) != 0 for client in clients):
-                print(f"  {late} of {count} {way} starts exceeded the start timeout; waiting for them")
-                until("all VMs are ready", partial(all_ready, daemon, count), limit=600)
-            figures.append(alone(f"ready-{way}-{count}", [time.monotonic() - start], "s"))
-            if way == "template" and any("template" not in daemon.run("vm", "timeline", name) for name in names):
-                raise SystemExit("error: a VM did not start from the template")
-            daemon.run("vm", "rm", "-f", *names, limit=300)
-    return figures

@@ -10,37 +10,9 @@ enum CoveyBench {
             let arguments = Array(CommandLine.arguments.dropFirst())
             let answer: [String: [Double]]
             switch (arguments.first, arguments.dropFirst().count) {
-            case ("create-rate", 3):
-                answer = try await CreateRate(
-                    folder: arguments[1], creations: try number(arguments[2]), pairs: try number(arguments[3])
-                ).run()
-            case ("exec-rate", 4):
-                answer = try await ExecRate(
-                    socket: arguments[1], machine: arguments[2], calls: try number(arguments[3]),
-                    pairs: try number(arguments[4])
-                ).run()
-            case ("sessions", 4):
-                answer = try await Sessions(
-                    socket: arguments[1], machine: arguments[2], count: try number(arguments[3]),
-                    rounds: try number(arguments[4])
-                ).run()
-            case ("names-load", 3):
-                answer = try await NamesLoad(
-                    port: try number(arguments[1]), names: try number(arguments[2]),
-                    questions: try number(arguments[3])
-                ).run()
-            case ("names-serve", 2):
-                try await NamesServe(port: try number(arguments[1]), names: try number(arguments[2])).run()
-                answer = [:]
             case ("interfaces", 3):
                 answer = try await InterfaceCost(
                     directory: arguments[1], others: try number(arguments[2]), rounds: try number(arguments[3])
-                ).run()
-            case ("store", 2):
-                answer = try await StoreWork(place: arguments[1], rounds: try number(arguments[2])).run()
-            case ("watch-fanout", 3):
-                answer = try await WatchFanout(
-                    place: arguments[1], watchers: try number(arguments[2]), rounds: try number(arguments[3])
                 ).run()
             case ("scheduler", 2):
                 answer = try await SchedulerRate(nodes: try number(arguments[1]), rounds: try number(arguments[2]))
@@ -55,11 +27,6 @@ enum CoveyBench {
                 answer = try await TaskRate(
                     folder: arguments[1], queued: try number(arguments[2]), hasAgent: arguments[3] == "agent"
                 ).run()
-            case ("steady-writes", 3):
-                try await SteadyWrites(
-                    place: arguments[2], limit: .seconds(try number(arguments[3])), isBare: arguments[1] == "bare"
-                ).run()
-                answer = [:]
             case ("compare-reads", 5):
                 let (ours, other) = (
                     RemoteCalls(socket: arguments[1], port: try number(arguments[2]), tenant: "a"),
@@ -79,12 +46,9 @@ enum CoveyBench {
                 throw CoveyError(
                     .invalid, "unknown arguments",
                     remedy: """
-                        covey-bench create-rate FOLDER CREATIONS PAIRS | exec-rate SOCKET VM CALLS PAIRS \
-                        | sessions SOCKET VM COUNT ROUNDS | interfaces DIRECTORY OTHERS ROUNDS \
-                        | names-serve PORT NAMES | names-load PORT NAMES QUESTIONS \
-                        | store PLACE ROUNDS | watch-fanout PLACE WATCHERS ROUNDS \
+                        covey-bench interfaces DIRECTORY OTHERS ROUNDS \
                         | scheduler NODES ROUNDS | placements ADDRESS VMS ROUNDS | service-steps ADDRESS ROUNDS \
-                        | task-rate FOLDER QUEUED agent|none | steady-writes ours|bare ADDRESS SECONDS \
+                        | task-rate FOLDER QUEUED agent|none \
                         | compare-reads SOCKET PORT SOCKET PORT ROUNDS | http SOCKET PORT HTTP-PORT ROUNDS \
                         | remote costs|latencies|flood SOCKET PORT TENANT COUNT
                         """)

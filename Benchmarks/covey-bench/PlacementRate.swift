@@ -1,4 +1,5 @@
 internal import CoveyControl
+internal import CoveyEtcdStore
 internal import CoveyModel
 internal import CoveyRepositories
 internal import CoveyTesting
@@ -16,20 +17,20 @@ struct PlacementRate {
     /// Per second in each round: committed bindings of a full queue (`placements`), and bare sequential `puts`.
     func run() async throws -> [String: [Double]] {
         var result: [String: [Double]] = [:]
-        let bare = try await BareEtcd(place)
+        let bare = try BareEtcd(place)
         for round in 0..<rounds {
             result["placements", default: []].append(Double(machines) / (try await drain("\(place)/\(round)")))
             let value = [UInt8](repeating: 0x78, count: 1200)
             let taken = try await seconds { for number in 0..<machines { try await bare.put("\(number)", value) } }
             result["puts", default: []].append(Double(machines) / taken)
         }
-        try await bare.close()
+        bare.close()
         return result
     }
 
     /// A new cluster whose nodes are only records.
     static func openCluster(_ place: String, nodes: Int) async throws -> Repositories {
-        let store = try await StoreWork.open(place)
+        let store = try await EtcdStore.open(EtcdAddress(place))
         let now: @Sendable () -> Timestamp = { Timestamp(milliseconds: Int64(Date().timeIntervalSince1970 * 1000)) }
         let repositories = try await Repositories.open(store, ids: IdentifierSource(time: now), now: now)
         try await repositories.nodes.formCluster(id: "bench")
