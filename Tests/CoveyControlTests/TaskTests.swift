@@ -156,6 +156,20 @@ private final class Queue: Sendable {
         #expect(try await queue.repositories.tenants.get(.standard).status.usage[.tasks] ?? 0 == 0)
     }
 
+    @Test("an array continues under a new leader that remembers it as it was submitted")
+    func newLeader() async throws {
+        let queue = try await Queue()
+        try await queue.submit("x") {
+            $0.options.count = 3
+            $0.options.parallel = 2
+        }
+        let now = queue.repositories.now
+        let former = try await Repositories.open(queue.store, ids: IdentifierSource(time: now), now: now)
+        let controller = TaskController(former, node: nodeID(1), now: now, logger: ClusterSimulation.logger)
+        while try await controller.pass().revision != queue.store.currentRevision() {}
+        #expect(try await queue.end("x.0", .succeeded) == ["x.1", "x.2"])
+    }
+
     @Test("a large array is deleted from any state, and a listing pages past its tasks")
     func deletion() async throws {
         let queue = try await Queue(cpus: 1)

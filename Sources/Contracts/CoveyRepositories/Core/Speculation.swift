@@ -89,13 +89,23 @@ private final class Speculation: StoreWrapper {
         }
         var checked = Transaction(compares: transaction.compares, success: transaction.success)
         for compare in compares where !checked.compares.contains(compare) { checked.compares.append(compare) }
-        if checked.compares.count <= Self.mostCompares, case let result = try await base.transact(checked),
-            result.succeeded
-        {
-            return result
-        }
+        if let result = try await commit(checked) { return result }
         assumed.withLock { $0 = compares }
         throw Stale()
+    }
+
+    /// Nil if nothing was written, and outdated entries may be the reason.
+    private func commit(_ transaction: Transaction) async throws -> TransactionResult? {
+        guard transaction.compares.count <= Self.mostCompares else { return nil }
+        do {
+            let result = try await base.transact(transaction)
+            return result.succeeded ? result : nil
+        } catch let error as CoveyError
+            where error.code == .invalid || error.code == .exhausted && error.resource?.kind == "tenant"
+        {
+            // These refusals come before the compares are evaluated.
+            return nil
+        }
     }
 
     /// Nil unless all keys are known. An unknown event is taken to be the first of its kind.
