@@ -55,7 +55,7 @@ LONG_SHARDS = {
     "secrets": r"\.LongSandboxTests/secrets|\.LongSecretTests/",
     "service-nodes": r"\.LongServiceTests/(nodes|volumes)",
     "service-updates": r"\.LongServiceTests/(updates|failures)",
-    "sessions": r"\.Long(Workspace|Terminal|Fork)Tests/",
+    "sessions": r"\.Long(Workspace|Terminal|Fork|Readiness)Tests/",
     "simulation-cluster": r"\.ClusterSimulationTests/",
     "simulation-failover": r"\.FailoverSimulationTests/",
     "simulation-services": r"\.ServicePlannerTests/histories",

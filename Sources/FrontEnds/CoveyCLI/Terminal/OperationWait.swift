@@ -1,5 +1,6 @@
 internal import CoveyClient
 internal import CoveyModel
+internal import CoveySystem
 internal import Glibc
 
 extension CoveyClient {
@@ -10,6 +11,41 @@ extension CoveyClient {
     func finishShowing(_ operation: Operation?, quiet: Bool = false, limit: Duration? = nil) async throws -> Operation?
     {
         guard let operation else { return nil }
+        let start = ContinuousClock.now
+        do { return try await follow(operation, quiet: quiet, limit: limit) } catch let error as CoveyError
+            where error.code == .deadline
+        {
+            // The daemon stops waiting for readiness by its own limit, and leaves the VM running.
+            guard let limit, start.duration(to: .now) < limit, let id = MachineID(operation.spec.targetID),
+                [.createMachine, .startMachine, .restartMachine].contains(operation.spec.kind)
+            else { throw error }
+            let last = try await awaitBoot(id, within: limit - start.duration(to: .now))
+            if try MachineWait(goal: .ready, limit: nil).reached(last) { return nil }
+            let name = last.metadata.name
+            guard last.status.phase == .running else { throw error }
+            throw CoveyError(
+                .deadline, "vm \(name) was not ready within \(limit.text)",
+                remedy: "it was left running; see covey vm explain \(name)")
+        }
+    }
+
+    /// Returns the VM once it is ready or no longer runs, or else after the limit.
+    private func awaitBoot(_ id: MachineID, within limit: Duration) async throws -> VirtualMachine {
+        do {
+            _ = try await withDeadline(limit, "waiting for the VM") {
+                try await reconnecting(includingStore: true) {
+                    try await machines.watchUntil(id) {
+                        $0.status.phase == .stopped || (try? MachineWait(goal: .ready, limit: nil).reached($0)) != false
+                    }
+                }
+            }
+        } catch let error as CoveyError where error.code == .deadline {
+            // The caller reports the VM's state.
+        }
+        return try await machines.get("\(id)")
+    }
+
+    private func follow(_ operation: Operation, quiet: Bool, limit: Duration?) async throws -> Operation? {
         let progress = Progress(quiet: quiet)
         defer { progress.clear() }
         let caught = SignalStream([SIGINT, SIGTERM])
