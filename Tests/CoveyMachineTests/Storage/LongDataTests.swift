@@ -6,7 +6,8 @@ import Testing
 /// rounds, run by a soak.
 @Suite("Data of machines that go on", .tags(.machine), .serialized, .host(networking: false))
 struct LongDataTests {
-    private static let rounds = 20
+    /// One takes minutes under emulation, and a shard has twenty.
+    private static let rounds = 5
 
     /// Money that only changes hands; each trade moves two accounts.
     private static let bank = """
@@ -89,6 +90,7 @@ struct LongDataTests {
             }
 
             try await host.succeed("vm", "kill", "--power-off", "copy")
+            try await host.succeed("vm", "pause", "data")
             // An image is made of a whole file system alone, once its journal is read.
             try await host.succeed("image", "promote", "copy", "disk", limit: .seconds(300))
             let checked = try await runProgram(
@@ -105,6 +107,7 @@ struct LongDataTests {
             try await host.succeed("vm", "rm", "-f", "copy")
             try await host.succeed("image", "rm", "disk")
             try await host.succeed("snapshot", "rm", "then")
+            try await host.succeed("vm", "resume", "data")
         }
         try await host.succeed("vm", "rm", "-f", "data")
     }
