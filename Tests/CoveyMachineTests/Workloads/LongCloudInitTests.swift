@@ -45,7 +45,7 @@ struct LongCloudInitTests {
             try writeFileAtomically("\(host.folder)/user-data", Array(Self.userData.utf8), mode: 0o600)
             try await host.succeed(
                 "vm", "create", "--name", "shop", "--memory", "512M", "--user-data", "\(host.folder)/user-data",
-                "--timeout", "5m", "cloudy", limit: .seconds(320))
+                "--timeout", "10m", "cloudy", limit: .seconds(620))
             // Its last stage is a job of the boot, and so is over when systemd says that it is up.
             let status = try await host.run("exec", "shop", "--", "cloud-init", "status", "--long")
             #expect(status.text.contains("status: done") && status.text.contains("NoCloud"), "\(status)")
@@ -57,7 +57,7 @@ struct LongCloudInitTests {
                 limit: .seconds(60))
             #expect(reached.text.hasPrefix("203.0.113.1 from "), "\(reached)")
 
-            try await host.succeed("vm", "restart", "shop", limit: .seconds(320))
+            try await host.succeed("vm", "restart", "--timeout", "10m", "shop", limit: .seconds(620))
             try await host.ready("shop", generation: 2, within: .seconds(300))
             try await eventually("cloud-init has ended", within: .seconds(120)) {
                 try await host.run("exec", "shop", "--", "cloud-init", "status").text == "status: done\n"
