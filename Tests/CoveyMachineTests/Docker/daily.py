@@ -116,7 +116,13 @@ class Daily(Case):
         run(f"covey run -d --rm {options} busybox -- sh -c 'echo guest >>/etc/file; echo up; exec httpd -f -h /etc'")
         spec = json.loads(run("covey vm inspect Own_1 -o json"))["spec"]
         self.assertEqual((spec["cpus"], spec["cpuLimit"]), (2, "1.5"))
-        self.assertEqual(eventually(lambda: fetch(spec["ports"][0].split(":")[0], "/file")), "host\nguest")
+        try:
+            body = eventually(lambda: fetch(spec["ports"][0].split(":")[0], "/file"))
+        except OSError as error:
+            for command in ("vm explain", "vm timeline", "logs --console"):
+                error.add_note(run(f"covey {command} Own_1"))
+            raise
+        self.assertEqual(body, "host\nguest")
         self.assertEqual(file.read_text(), "host\nguest\n")
         # Even the guest's root finds none of the file's siblings.
         listing = run("covey exec Own_1 -- sh -c 'mount -t virtiofs covey-share-0 /mnt; ls -A /mnt'")
