@@ -18,7 +18,7 @@ from gate.process_cost import Cost, measure
 
 LOGS = Path(".build-test/logs")
 # A failure's first line, and the indented lines that continue it.
-FAILURE = r"(?m)^.*(?:✘.* recorded an issue|↳ (?!Testing Library|Target Platform)|➜|Fatal).*(?:\n  .*){0,40}"
+FAILURE = r"(?m)^.*(?:✘.* recorded an issue|↳ (?!Testing Library|Target Platform)|➜|Fatal).*(?:\n  .*){0,78}"
 # Suites that are recorded below this many seconds start first, so that their failures are seen at once.
 SHORT_SECONDS = 10
 

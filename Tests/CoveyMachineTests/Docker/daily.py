@@ -4,7 +4,7 @@ import json
 import os
 import socket
 
-from support import HERE, REGISTRY, SOCKET, Case, eventually, fetch, inspect, run
+from support import HERE, REGISTRY, SOCKET, Case, diagnose, eventually, fetch, inspect, run
 
 
 def setUpModule():
@@ -119,9 +119,7 @@ class Daily(Case):
         try:
             body = eventually(lambda: fetch(spec["ports"][0].split(":")[0], "/file"))
         except OSError as error:
-            for command in ("vm explain", "vm timeline", "logs --console"):
-                error.add_note(run(f"covey {command} Own_1"))
-            raise
+            raise AssertionError(f"{error}\n{diagnose('Own_1')}") from None
         self.assertEqual(body, "host\nguest")
         self.assertEqual(file.read_text(), "host\nguest\n")
         # Even the guest's root finds none of the file's siblings.

@@ -44,6 +44,23 @@ def fetch(port, path="/"):
         return response.read().decode().strip()
 
 
+def diagnose(name):
+    """The state of a VM that does not answer, from its record to the threads of its VMM and virtiofsd."""
+    script = """
+        covey vm explain "$1"
+        covey logs --console "$1" | tail -n 5
+        timeout 20 covey exec "$1" -- sh -c 'ip -o -4 address; grep eth /proc/net/dev'
+        ip -4 neighbour
+        bridge link
+        ip -o -s link show up type tun | tr -s ' '
+        id=$(covey vm inspect "$1" -o json | jq -r .metadata.id)
+        for pid in $(grep -ls "$id" /proc/[0-9]*/cgroup | cut -d/ -f3); do
+            ps -L -o comm=,stat=,time=,wchan= "$pid" | xargs
+        done
+    """
+    return run("sh -c", f"exec 2>&1; {script}", "sh", name)
+
+
 def inspect(name):
     return json.loads(run("docker inspect", name))[0]
 
