@@ -1,25 +1,21 @@
 """Remote access: what its checks cost, and what one tenant's flood costs another."""
 
 import contextlib
-import os
-import socket
 import statistics
 import subprocess
 import time
 from collections.abc import Iterator
-from unittest import mock
 
-from .daemon import Daemon
+from .defaults import default_daemon
 from .figures import Figure, against
+from .namespaces import inside, namespace
 from .stores import bench, milliseconds
 
 
 @contextlib.contextmanager
-def serving(programs: str, **settings: str) -> Iterator[list[str]]:
+def serving(programs: str, network: int, port: int = 7443, **settings: str) -> Iterator[list[str]]:
     """A daemon with a TLS port and the tenants a and b, each with a stopped VM. Yields its socket and port."""
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
-    with mock.patch.dict(os.environ, COVEY_API_LISTEN=f"127.0.0.1:{port}", **settings), Daemon(programs) as daemon:
+    with default_daemon(programs, network, settings=settings | {"COVEY_API_LISTEN": f"127.0.0.1:{port}"}) as daemon:
         daemon.run("kernel", "share")
         daemon.run("image", "share", "busybox")
         for tenant in "ab":
@@ -30,7 +26,11 @@ def serving(programs: str, **settings: str) -> Iterator[list[str]]:
 
 def access(_: None, rounds: int, programs: str) -> list[Figure]:
     """A read and a write of a VM with a token. Reference: the same, less the measured cost of the checks and the audit."""
-    with serving(programs, COVEY_API_LIMITS_READS="100000", COVEY_API_LIMITS_WRITES="100000") as place:
+    with (
+        namespace() as network,
+        serving(programs, network, COVEY_API_LIMITS_READS="100000", COVEY_API_LIMITS_WRITES="100000") as place,
+        inside(network),
+    ):
         cost = {name: milliseconds(times) for name, times in bench(programs, "remote", "costs", *place, "a", str(rounds)).items()}
     checks = [ours - bare for ours, bare in zip(cost["can-i"], cost["health"], strict=True)]
     audits = [ours - bare for ours, bare in zip(cost["login"], cost["whoami"], strict=True)]
@@ -50,7 +50,7 @@ def flood(_: None, rounds: int, programs: str) -> list[Figure]:
         return float(statistics.quantiles(milliseconds(times), n=100)[-1])
 
     quiet, flooded = [], []
-    with serving(programs) as place:
+    with namespace() as network, serving(programs, network) as place, inside(network):
         for _round in range(rounds):
             quiet.append(p99())
             with subprocess.Popen([f"{programs}/covey-bench", "remote", "flood", *place, "b", "64"]) as flooder:

@@ -28,7 +28,7 @@ def scheduler(_: None, rounds: int, programs: str) -> list[Figure]:
 
 def placements(_: None, rounds: int, programs: str) -> list[Figure]:
     """Binds 1,000 queued VMs to 100 simulated nodes on one etcd member. Reference: sequential puts."""
-    with Etcd(1) as etcd:
+    with Etcd() as etcd:
         answer = bench(programs, "placements", etcd.address, "1000", str(rounds))
     return [against("placements", answer["placements"], answer["puts"], "/s", "puts", goal="200/s", better="more")]
 

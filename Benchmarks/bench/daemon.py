@@ -24,41 +24,37 @@ def first_byte(command, environment):
 
 
 class Daemon:
-    def __init__(self, programs, place="/tmp", namespace=None, boot_templates=0, ssh_server=False, image=None):
-        """`namespace` is the pid of a process whose network the daemon gets; without one, machines have none."""
-        self.enter = ["nsenter", f"--net=/proc/{namespace}/ns/net", "--"] if namespace else []
+    def __init__(self, programs, namespace, place="/tmp", ssh_server=False, images=(), settings=None):
+        """`namespace` is the pid of a process whose network the daemon gets."""
+        self.enter = ["nsenter", f"--net=/proc/{namespace}/ns/net", "--"]
         self.covey = f"{programs}/covey"
         self.folder = tempfile.mkdtemp(prefix="covey-bench-", dir=place)
         self.root = f"{self.folder}/r"
         self.socket = f"{self.root}/covey.sock"
         self.environment = {**os.environ, "COVEY_HOST": f"unix:{self.socket}"}
-        self.boot_templates = boot_templates
         self.ssh_server = ssh_server
-        self.image = image
+        self.images = images
+        self.settings = [f"{name}={value}" for name, value in (settings or {}).items()]
         self.process = None
 
     def __enter__(self):
         try:
             log = open(f"{self.folder}/log", "wb")
             os.mkdir(self.root)
-            with open(f"{self.root}/config.yaml", "w", encoding="utf-8") as file:
-                file.write(f"network:\n  mode: {'auto' if self.enter else 'off'}\n")
-                if self.boot_templates is not None:
-                    file.write(f"machine:\n  boot-templates: {self.boot_templates}\n")
             if self.ssh_server:
                 # Only `kernel import debian` downloads the guests' ssh server, and it needs the host's network.
                 self.launch(["env", "COVEY_NETWORK_MODE=off"], log)
                 self.run("kernel", "import", "debian", limit=600)
-                if self.image:
-                    self.run("image", "build", self.image, limit=1200)
+                for image in self.images:
+                    self.run("image", "build", image, limit=1200)
                 self.process.terminate()
                 self.process.wait(30)
                 self.stop_guard()
                 if os.path.exists(self.socket):
                     os.unlink(self.socket)
-            self.launch(self.enter, log)
+            self.launch([*self.enter, "env", *self.settings], log)
             if not self.ssh_server:
-                self.run("kernel", "import", self.kernel() if self.enter else "debian", limit=600)
+                self.run("kernel", "import", self.kernel(), limit=600)
             # Builds the image, and fills the page cache, as the reference's files are in it too.
             for _ in range(2):
                 self.run("run", "--rm", "busybox", "--", "true", limit=120)
@@ -139,7 +135,7 @@ class Daemon:
                 self.process.kill()
                 self.process.wait()
             self.stop_guard()
-            if self.enter and os.path.exists("/run/systemd/resolve"):
+            if os.path.exists("/run/systemd/resolve"):
                 # The daemon's file for systemd-resolved would outlive the namespace.
                 subprocess.run([*self.enter, self.covey, "system", "uninstall", "--root", self.root],
                                stdout=subprocess.DEVNULL, check=False)

@@ -1,18 +1,30 @@
-"""A daemon with the default configuration, in a network namespace that has no link to the host."""
+"""A daemon that is ready to be measured."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
 from .daemon import Daemon
 from .forks import until
-from .networks import namespace
+from .namespaces import namespace
 
 
 @contextmanager
-def default_daemon(programs: str) -> Iterator[Daemon]:
-    """Yields once the boot template is built, so that its build disturbs no measurement."""
-    with namespace() as pid, Daemon(programs, namespace=pid, boot_templates=None, ssh_server=True) as daemon:
+def default_daemon(
+    programs: str,
+    network: int | None = None,
+    images: Sequence[str] = (),
+    settings: dict[str, str] | None = None,
+    place: str = "/tmp",
+) -> Iterator[Daemon]:
+    """Yields once the boot template is built, so that its build disturbs no measurement.
+
+    `network` is the pid of a process whose network the daemon gets instead of a new one. `settings` are environment
+    variables, such as listeners, that apply only in that network."""
+    with (
+        nullcontext(network) if network else namespace() as pid,
+        Daemon(programs, pid, place=place, ssh_server=True, images=images, settings=settings) as daemon,
+    ):
         log = Path(daemon.folder, "log")
         until("a boot template is built", lambda: b"boot template built" in log.read_bytes())
         # On a host that cannot provide networking, VMs start without it.

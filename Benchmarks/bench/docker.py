@@ -7,7 +7,6 @@ import tempfile
 import time
 from pathlib import Path
 
-from .daemon import Daemon
 from .defaults import default_daemon
 from .figures import Figure, against
 
@@ -51,8 +50,7 @@ def docker_run(_: None, rounds: int, programs: str) -> list[Figure]:
 
 def build(_: None, rounds: int, programs: str) -> list[Figure]:
     """`covey build`, with its import, and buildx inside the running builder, in turns. Two steps miss the cache."""
-    # The builder's image needs the package mirror, which a daemon in a namespace of its own does not reach.
-    with Daemon(programs) as daemon:
+    with default_daemon(programs, images=["covey-builder"]) as daemon:
         context = Path(daemon.folder, "context")
         context.mkdir()
         (context / "Dockerfile").write_text(DOCKERFILE)
@@ -75,12 +73,11 @@ def build(_: None, rounds: int, programs: str) -> list[Figure]:
 
 def rebuild(_: None, rounds: int, programs: str) -> list[Figure]:
     """`covey build` on Debian with and without a changed line, in turns. The root is on the file system of TMPDIR."""
-    with Daemon(programs, place=tempfile.gettempdir()) as daemon:
+    with default_daemon(programs, images=["covey-builder", "debian"], place=tempfile.gettempdir()) as daemon:
         context = Path(daemon.folder, "context")
         context.mkdir()
         (context / "Dockerfile").write_text("FROM base\nCOPY line /\n")
         (context / "line").touch()
-        daemon.run("image", "build", "debian", limit=1200)
         daemon.run("image", "tag", "debian", "base")
         words = ["build", "-t", "app", str(context)]
         daemon.run(*words, limit=1800)

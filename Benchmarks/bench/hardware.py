@@ -11,7 +11,7 @@ from .barefirecracker import BareFirecracker
 from .daemon import Daemon, first_byte
 from .figures import Figure, against, alone
 from .forks import available, timed, until
-from .networks import namespace
+from .namespaces import namespace
 
 DRIVERS = ("firecracker", "qemu")
 IDLE = 20
@@ -93,7 +93,7 @@ def hardware(_: None, rounds: int, programs: str) -> list[Figure]:
     """Checks Firecracker and QEMU under KVM, and measures starts, forks, restores and idle memory on Firecracker."""
     if not os.path.exists("/dev/kvm") or not shutil.which("firecracker"):
         raise SystemExit("error: this needs /dev/kvm and firecracker in PATH; `covey doctor` says how to get them")
-    with namespace() as pid, Daemon(programs, place="/var/tmp", namespace=pid, boot_templates=None) as daemon:
+    with namespace() as pid, Daemon(programs, pid, place="/var/tmp") as daemon:
         create(daemon, "model", "firecracker")
         bare = BareFirecracker(daemon, "model")
         remove(daemon, "model")

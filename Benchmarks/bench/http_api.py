@@ -2,41 +2,27 @@
 
 import contextlib
 import json
-import os
 import statistics
 import subprocess
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
-from socket import create_server
 from typing import Any
-from unittest import mock
 
-from .daemon import Daemon
+from .defaults import default_daemon
 from .figures import Figure, against
+from .namespaces import inside, namespace
 from .stores import milliseconds
 
 UNLIMITED = {f"COVEY_API_LIMITS_{kind}": "100000" for kind in ("READS", "WRITES")}
 PAGE = 100
 
 
-@contextlib.contextmanager
-def namespace() -> Iterator[int]:
-    """The pid of a process whose network has only loopback."""
-    script = "ip link set lo up && echo && exec cat"
-    with subprocess.Popen(
-        ["unshare", "--net", "sh", "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE
-    ) as holder:
-        if not holder.stdout or not holder.stdout.readline():
-            raise SystemExit("error: cannot create a network namespace")
-        yield holder.pid
-
-
 def calls(rounds: int, programs: str) -> list[Figure]:
     # HTTP has TLS only on an address that is not loopback, and the namespace keeps that address private.
     listen = {"COVEY_API_LISTEN": "0.0.0.0:7443", "COVEY_HTTP_LISTEN": "0.0.0.0:7480"}
-    with namespace() as pid, mock.patch.dict(os.environ, listen | UNLIMITED), Daemon(programs, namespace=pid) as daemon:
+    with default_daemon(programs, settings=listen | UNLIMITED) as daemon:
         daemon.run("tenant", "set", "default", "--allow", "none")
         daemon.run("vm", "create", "--name", "vm", "--no-start", "busybox")
         command = [*daemon.enter, f"{programs}/covey-bench", "http", daemon.socket, "7443", "7480", str(rounds)]
@@ -80,11 +66,9 @@ class Client:
 
 
 @contextlib.contextmanager
-def with_vms(programs: str, count: int) -> Iterator[Client]:
+def with_vms(programs: str, network: int, port: int, count: int) -> Iterator[Client]:
     """A daemon with so many VMs that were never started."""
-    with create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
-    with mock.patch.dict(os.environ, UNLIMITED, COVEY_HTTP_LISTEN=f"127.0.0.1:{port}"), Daemon(programs) as daemon:
+    with default_daemon(programs, network, settings=UNLIMITED | {"COVEY_HTTP_LISTEN": f"127.0.0.1:{port}"}) as daemon:
         daemon.run("tenant", "set", "default", "--allow", "none")
         token = daemon.run("token", "create", "bench", "--role", "operator").strip()
 
@@ -94,18 +78,24 @@ def with_vms(programs: str, count: int) -> Iterator[Client]:
                 client.call("POST", "vms?wait", {"name": f"vm{number:04}", "image": "busybox", "noStart": True})
 
         try:
-            with ThreadPoolExecutor(8) as pool:
+            with inside(network), ThreadPoolExecutor(8) as pool:
                 list(pool.map(create, range(count)))
             yield Client(port, token)
         finally:
             # None of the VMs runs, so removing the daemon's directory removes them, and much sooner than the API.
+            assert daemon.process
             daemon.process.terminate()
             daemon.process.wait()
 
 
 def scale(rounds: int, programs: str) -> list[Figure]:
     figures = []
-    with with_vms(programs, 4000) as many, with_vms(programs, 400) as few:
+    with (
+        namespace() as network,
+        with_vms(programs, network, 7480, 4000) as many,
+        with_vms(programs, network, 7481, 400) as few,
+        inside(network),
+    ):
         for name, call in (("list", Client.first_page), ("create", Client.create)):
             medians: dict[int, list[float]] = {400: [], 4000: []}
             for _ in range(rounds):

@@ -2,10 +2,10 @@
 import re
 import subprocess
 import time
-from contextlib import contextmanager
 
-from .daemon import Daemon
+from .defaults import default_daemon
 from .figures import against
+from .namespaces import namespace
 
 # Runs in the namespace: seconds for so many bytes from or to a port of the machine.
 MOVE = """
@@ -36,19 +36,6 @@ print(statistics.median(turns))
 """
 
 
-@contextmanager
-def namespace():
-    """A process with a network of its own."""
-    process = subprocess.Popen(["unshare", "--net", "sh", "-c", "ip link set lo up && echo up && exec sleep 1800"],
-                               stdout=subprocess.PIPE)
-    try:
-        process.stdout.readline()
-        yield process.pid
-    finally:
-        process.kill()
-        process.wait()
-
-
 def network(_, rounds, programs):
     """Bytes per second and round trips between the host and a machine over Covey's bridge, tap and firewall.
     Clock: in the host's program, connection open, first to last byte (64 MiB); a round trip of one byte on an open
@@ -65,7 +52,7 @@ def network(_, rounds, programs):
                 raise SystemExit(f"error: {' '.join(words)}: {done.stderr.strip()[-500:]}")
             return done.stdout
 
-        with Daemon(programs, namespace=pid) as daemon:
+        with default_daemon(programs, pid) as daemon:
             daemon.start("model")
             address = daemon.machine("model")["status"]["addresses"][0]
             for port, words in ((5001, "nc -ll -p 5001 -e sh -c 'cat > /dev/null'"),

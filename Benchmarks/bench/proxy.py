@@ -8,8 +8,9 @@ import tempfile
 from pathlib import Path
 
 from .daemon import Daemon
+from .defaults import default_daemon
 from .figures import Figure, against
-from .networks import namespace
+from .namespaces import namespace
 
 SITES = Path(__file__).parents[2] / "Tests/CoveyMachineTests/Internet/sites.py"
 # Only the ports of a secret's hosts are diverted.
@@ -46,7 +47,7 @@ def egress_proxy(_: object, rounds: int, programs: str) -> list[Figure]:
         start_sites(stack, host, directory)
         os.environ["COVEY_GUEST_CA"] = f"{directory}/ca.pem"
         stack.callback(os.environ.pop, "COVEY_GUEST_CA")
-        daemon = stack.enter_context(Daemon(programs, namespace=host, ssh_server=True, image="dev"))
+        daemon = stack.enter_context(default_daemon(programs, host, images=["dev"]))
         create = [daemon.covey, "secret", "create", "key", "--for", "api.example"]
         subprocess.check_output(create, input=b"x" * 40, env=daemon.environment)
         names = [f"--add-host={name}.example:203.0.113.1" for name in ("api", "other")]

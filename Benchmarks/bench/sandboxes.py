@@ -5,9 +5,8 @@ import os
 import subprocess
 from pathlib import Path
 
-from .daemon import Daemon
+from .defaults import default_daemon
 from .figures import Figure, against
-from .networks import namespace
 
 
 def sandboxes(_: None, rounds: int, programs: str) -> list[Figure]:
@@ -16,10 +15,10 @@ def sandboxes(_: None, rounds: int, programs: str) -> list[Figure]:
     python = here.parents[1] / ".build/sandboxes/bin/python"
     if not python.exists():
         raise SystemExit("error: the E2B SDK is missing; ./test installs it")
-    with namespace() as pid, Daemon(programs, namespace=pid, boot_templates=None, ssh_server=True, image="dev") as daemon:
+    with default_daemon(programs, images=["dev"]) as daemon:
         variables = json.loads(daemon.run("e2b", "env", "-o", "json"))
         assert daemon.process
-        command = [*daemon.enter, python, "-P", here / "sandbox_client.py", str(rounds), str(daemon.process.pid)]
+        command = [*daemon.enter, str(python), "-P", f"{here}/sandbox_client.py", str(rounds), str(daemon.process.pid)]
         environment = variables | {"COVEY_HOST": f"unix:{daemon.socket}", "PATH": f"{programs}:{os.defpath}"}
         seen = json.loads(subprocess.check_output(command, env=environment, timeout=3000))
     return [

@@ -33,7 +33,7 @@ print(time.time())
 
 def service_steps(_: None, rounds: int, programs: str) -> list[Figure]:
     """A step of the service controller among 1,000 services, on one etcd member. Reference: among 100."""
-    with Etcd(1) as etcd:
+    with Etcd() as etcd:
         answer = bench(programs, "service-steps", etcd.address, str(rounds))
     times = {name: milliseconds(values) for name, values in answer.items()}
     return [

@@ -19,31 +19,26 @@ def free_ports(count):
 
 
 class Etcd:
-    """Members of one cluster on loopback, with their data on a disk; ended and removed at the end."""
+    """One member on loopback, with its data on a disk; ended and removed at the end."""
 
-    def __init__(self, count):
+    def __init__(self):
         self.folder = tempfile.mkdtemp(prefix="covey-bench-etcd-", dir="/var/tmp")
-        ports = free_ports(2 * count)
-        self.clients, self.peers = ports[:count], ports[count:]
-        self.running = [None] * count
+        self.client, self.peer = (f"127.0.0.1:{port}" for port in free_ports(2))
+        self.address = f"etcd://{self.client}/bench"
+        self.process = None
 
-    @property
-    def address(self):
-        return "etcd://" + ",".join(f"127.0.0.1:{port}" for port in self.clients) + "/bench"
-
-    def start(self, index):
-        cluster = ",".join(f"m{i}=http://127.0.0.1:{port}" for i, port in enumerate(self.peers))
-        client, peer = (f"http://127.0.0.1:{ports[index]}" for ports in (self.clients, self.peers))
-        with open(f"{self.folder}/m{index}.log", "ab") as log:
-            self.running[index] = subprocess.Popen(
-                ["etcd", "--name", f"m{index}", "--data-dir", f"{self.folder}/m{index}", "--logger", "zap", "--log-level",
+    def start(self):
+        client = f"http://{self.client}"
+        peer = f"http://{self.peer}"
+        with open(f"{self.folder}/log", "ab") as log:
+            self.process = subprocess.Popen(
+                ["etcd", "--name", "bench", "--data-dir", f"{self.folder}/data", "--logger", "zap", "--log-level",
                  "error", "--pre-vote", "--listen-client-urls", client, "--advertise-client-urls", client,
-                 "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", cluster,
+                 "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", f"bench={peer}",
                  "--initial-cluster-token", self.folder], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def control(self, *words):
-        endpoints = ",".join(f"127.0.0.1:{port}" for port in self.clients)
-        return subprocess.run(["etcdctl", "--endpoints", endpoints, *words], capture_output=True, text=True,
+        return subprocess.run(["etcdctl", "--endpoints", self.client, *words], capture_output=True, text=True,
                               env={**os.environ, "ETCDCTL_API": "3"}, timeout=30)
 
     def await_health(self):
@@ -54,15 +49,13 @@ class Etcd:
             time.sleep(0.2)
 
     def __enter__(self):
-        for index in range(len(self.clients)):
-            self.start(index)
+        self.start()
         self.await_health()
         return self
 
     def __exit__(self, *_):
-        for process in self.running:
-            process.kill()
-            process.wait()
+        self.process.kill()
+        self.process.wait()
         subprocess.run(["rm", "-rf", self.folder], check=False)
 
 

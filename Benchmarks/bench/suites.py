@@ -1,7 +1,6 @@
 """The benchmarks. Each says where its clocks start and stop, and returns figures."""
 import os
 import re
-import socket
 import subprocess
 import tempfile
 import time
@@ -73,12 +72,6 @@ http: {addr: "127.0.0.1:%d", secret: x}
 """
 
 
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
-
-
 def make_image(kind, folder):
     """An image of one layer: a Debian minbase, a gigabyte that does not pack, or 100,000 small files."""
     def shell(line):
@@ -104,18 +97,18 @@ def pull(daemon, rounds, programs):
     mke2fs -d of the same image from the same registry. The daemon's peak of resident memory is read per image."""
     figures = []
     with tempfile.TemporaryDirectory(prefix="covey-bench-oci-", dir="/tmp") as folder:
-        port = free_port()
+        port = 5000
         with open(f"{folder}/registry.yml", "w", encoding="ascii") as file:
             file.write(REGISTRY % (folder, port))
-        registry = subprocess.Popen(["docker-registry", "serve", f"{folder}/registry.yml"], stdin=subprocess.DEVNULL,
-                                    stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        registry = subprocess.Popen([*daemon.enter, "docker-registry", "serve", f"{folder}/registry.yml"],
+                                    stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         try:
             for kind in ("debian", "gigabyte", "files"):
                 make_image(kind, folder)
                 name = f"127.0.0.1:{port}/bench/{kind}:1"
-                subprocess.run(["skopeo", "--insecure-policy", "copy", "-q", "--dest-tls-verify=false",
+                subprocess.run([*daemon.enter, "skopeo", "--insecure-policy", "copy", "-q", "--dest-tls-verify=false",
                                 f"oci:{folder}/lay:{kind}", f"docker://{name}"], check=True, timeout=600)
-                reference = ["bash", "-ceu", f"cd {folder}; rm -rf s u e; skopeo --insecure-policy copy -q "
+                reference = [*daemon.enter, "bash", "-ceu", f"cd {folder}; rm -rf s u e; skopeo --insecure-policy copy -q "
                              f"--src-tls-verify=false docker://{name} oci:s:x; umoci unpack --image s:x u; "
                              "truncate -s 4G e; mke2fs -q -F -t ext4 -d u/rootfs e"]
                 ours, theirs, peaks = [], [], []

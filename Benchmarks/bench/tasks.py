@@ -1,12 +1,12 @@
 """Tasks, and what metrics cost."""
 
-import socket
 import tempfile
 import time
 
 from .access import serving
 from .daemon import Daemon
 from .figures import Figure, against, alone
+from .namespaces import inside, namespace
 from .stores import bench, milliseconds
 
 
@@ -40,9 +40,12 @@ def task_rate(_: None, rounds: int, programs: str) -> list[Figure]:
 
 def metrics(_: None, rounds: int, programs: str) -> list[Figure]:
     """A read of a VM with a token, from a daemon with http.listen. Reference: a daemon without, which records none."""
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        listen = f"127.0.0.1:{probe.getsockname()[1]}"
     limits = {"COVEY_API_LIMITS_READS": "100000"}
-    with serving(programs, **limits) as off, serving(programs, COVEY_HTTP_LISTEN=listen, **limits) as on:
+    with (
+        namespace() as network,
+        serving(programs, network, 7443, **limits) as off,
+        serving(programs, network, 7444, COVEY_HTTP_LISTEN="127.0.0.1:7480", **limits) as on,
+        inside(network),
+    ):
         times = bench(programs, "compare-reads", *on, *off, str(rounds))
     return [against("metrics-read", milliseconds(times["ours"]), milliseconds(times["other"]), "ms", "no metrics", goal="1.03")]
