@@ -43,6 +43,9 @@ struct LongPackageTests {
 
     private func install(_ host: PackagedHost, _ package: String) async throws {
         try await host.take(package, as: "covey.deb")
+        // The build of a template starves the daemon on this host's one emulated CPU. LongKVMTests covers templates.
+        try await host.succeed(
+            "mkdir /etc/covey && printf 'machine:\\n  boot-templates: 0\\n' > /etc/covey/config.yaml")
         try await host.succeed(
             "cd /root && DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends ./covey.deb",
             limit: .seconds(300))
@@ -168,7 +171,7 @@ struct LongPackageTests {
 
     private func reload(_ host: PackagedHost) async throws {
         let daemon = try await host.process(of: "covey")
-        try await host.succeed("mkdir -p /etc/covey && printf 'log:\\n  level: debug\\n' > /etc/covey/config.yaml")
+        try await host.succeed("printf 'log:\\n  level: debug\\n' >> /etc/covey/config.yaml")
         try await host.succeed("systemctl reload covey")
         try await eventually("the level of the file holds", within: .seconds(60)) {
             try await host.run("covey system log-level -q").text == "debug\n"
