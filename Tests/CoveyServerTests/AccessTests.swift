@@ -171,6 +171,21 @@ import Testing
         }
     }
 
+    @Test("a daemon that does not respond is a timeout, with what to do")
+    func silentDaemon() async throws {
+        let path = "/tmp/cvy-api-silent-\(getpid()).sock"
+        let listener = try listenUnix(path, backlog: 8)
+        defer { unlink(path) }
+        let error = await failure {
+            try await CoveyClient.connect(to: DaemonEndpoint(socket: path), timeout: .milliseconds(200)) {
+                try await $0.system.version()
+            }
+        }
+        try listener.close()
+        #expect(error?.code == .deadline)
+        #expect(error?.remedy?.contains("covey operation ls") == true)
+    }
+
     @Test("no daemon is unavailable, with what to do")
     func noDaemon() async {
         let error = await failure {

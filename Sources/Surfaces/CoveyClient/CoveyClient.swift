@@ -238,6 +238,11 @@ package struct CoveyClient: Sendable {
         if Task.isCancelled && sent.code != .cancelled && sent.remedy == nil {
             return CoveyError(.cancelled, "the call was cancelled")
         }
+        if sent.code == .deadline, !status.isFromDaemon {
+            return CoveyError(
+                .deadline, "the covey daemon did not respond in time, and may still carry out the request",
+                remedy: "check the host's load and `covey operation ls` before you try again")
+        }
         return sent
     }
 
