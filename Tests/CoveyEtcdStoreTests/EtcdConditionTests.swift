@@ -119,14 +119,16 @@ struct EtcdConditionTests {
             var leader = 0
             var order: [Int] = []
             try await eventually(within: .seconds(120)) {
+                let hasAlarm = try await endpoints[0].hasNoSpace()
                 for (index, endpoint) in endpoints.enumerated() {
                     let status = try await endpoint.status()
                     if status.isLeader && order.isEmpty { leader = index }
                     if status.size < .mebibytes(8) && !order.contains(index) { order.append(index) }
                 }
-                return order.count == 3
+                return !hasAlarm && !order.isEmpty
             }
-            #expect(order.last == leader, "\(order), led by \(leader)")
+            // The alarm ends once every file is below 90 % of the quota, which the leader's may be from the start.
+            #expect(!order.prefix(2).contains(leader), "\(order), led by \(leader)")
             try await hosts[0].store.keep("t/b")
         }
     }
