@@ -54,11 +54,14 @@ struct EtcdCertificateTests {
                     && error.remedy?.contains("by rename") == true
             }
             try await cluster.members[0].kill()
-            try cluster.members[0].start()
-            try await eventually {
+            func isReported() async throws -> Bool {
                 do { _ = try await store.get("t/a") } catch let error as CoveyError { return names(error) }
                 return false
             }
+            // This store reads its files only after a failed call, and a fast restart would fail none.
+            try await eventually(isReported)
+            try cluster.members[0].start()
+            try await eventually(isReported)
             let opened = await #expect(throws: CoveyError.self) {
                 try await EtcdStore.open(cluster.address(), times: times)
             }
