@@ -96,10 +96,11 @@ def scale(rounds: int, programs: str) -> list[Figure]:
         with_vms(programs, network, 7481, 400) as few,
         inside(network),
     ):
-        for name, call in (("list", Client.first_page), ("create", Client.create)):
+        # The default network has 92 addresses left, and keeps a deleted VM's for a minute.
+        for name, call, repeats in (("list", Client.first_page, 50), ("create", Client.create, 90 // rounds)):
             medians: dict[int, list[float]] = {400: [], 4000: []}
             for _ in range(rounds):
-                pairs = [(call(few), call(many)) for _ in range(50)]
+                pairs = [(call(few), call(many)) for _ in range(repeats)]
                 for count, times in zip(medians, zip(*pairs, strict=True), strict=True):
                     medians[count].append(statistics.median(times) * 1000)
             figures.append(against(f"http-{name}-4000", medians[4000], medians[400], "ms", "400 VMs", goal="1.1"))
