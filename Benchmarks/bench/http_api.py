@@ -97,7 +97,8 @@ def scale(rounds: int, programs: str) -> list[Figure]:
         inside(network),
     ):
         # The default network has 92 addresses left, and keeps a deleted VM's for a minute.
-        for name, call, repeats in (("list", Client.first_page, 50), ("create", Client.create, 90 // rounds)):
+        creates = max(90 // rounds, 1)
+        for name, call, repeats in (("list", Client.first_page, 50), ("create", Client.create, creates)):
             medians: dict[int, list[float]] = {400: [], 4000: []}
             for _ in range(rounds):
                 pairs = [(call(few), call(many)) for _ in range(repeats)]

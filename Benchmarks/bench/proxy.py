@@ -1,7 +1,6 @@
 """What the egress proxy costs a guest."""
 
 import contextlib
-import os
 import statistics
 import subprocess
 import tempfile
@@ -45,9 +44,8 @@ def egress_proxy(_: object, rounds: int, programs: str) -> list[Figure]:
         host = stack.enter_context(namespace())
         directory = stack.enter_context(tempfile.TemporaryDirectory())
         start_sites(stack, host, directory)
-        os.environ["COVEY_GUEST_CA"] = f"{directory}/ca.pem"
-        stack.callback(os.environ.pop, "COVEY_GUEST_CA")
-        daemon = stack.enter_context(default_daemon(programs, host, images=["dev"]))
+        settings = {"COVEY_GUEST_CA": f"{directory}/ca.pem"}
+        daemon = stack.enter_context(default_daemon(programs, host, images=["dev"], settings=settings))
         create = [daemon.covey, "secret", "create", "key", "--for", "api.example"]
         subprocess.check_output(create, input=b"x" * 40, env=daemon.environment)
         names = [f"--add-host={name}.example:203.0.113.1" for name in ("api", "other")]

@@ -11,7 +11,6 @@ from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from unittest import mock
 
 from .defaults import default_daemon
 from .figures import Figure, against
@@ -24,8 +23,8 @@ PORT = 7480
 def quicksand(_: None, rounds: int, programs: str) -> list[Figure]:
     """Over HTTP: an exec, a snapshot and a restore each with the next exec, and a write and a read of 10 MB.
     Reference: Quicksand's Python API."""
-    settings = {"COVEY_HTTP_LISTEN": f"127.0.0.1:{PORT}", "COVEY_MACHINE_MEMORY": "512M", "QUICKSAND_AUTO_INSTALL": "0"}
-    with mock.patch.dict(os.environ, settings | UNLIMITED), default_daemon(programs) as daemon:
+    settings = {"COVEY_HTTP_LISTEN": f"127.0.0.1:{PORT}", "COVEY_MACHINE_MEMORY": "512M"}
+    with default_daemon(programs, settings=settings | UNLIMITED) as daemon:
         tools = f"{daemon.folder}/tools"
         subprocess.run([sys.executable, "-m", "venv", tools], check=True)
         subprocess.run([f"{tools}/bin/pip", "install", "-q", "--disable-pip-version-check", *PACKAGES], check=True)
@@ -35,6 +34,7 @@ def quicksand(_: None, rounds: int, programs: str) -> list[Figure]:
             [*daemon.enter, f"{tools}/bin/python", "-m", __name__, str(rounds)],
             input=daemon.run("token", "create", "bench", "--role", "operator"),
             cwd=Path(__file__).parent.parent,
+            env=os.environ | {"QUICKSAND_AUTO_INSTALL": "0"},
             text=True,
             timeout=1200,
         )
