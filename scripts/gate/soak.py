@@ -75,9 +75,9 @@ VARIANT_SHARDS = {
     "variants-3": r"MachineTests\.[M-R]",
     "variants-4": r"MachineTests\.[S-Z]",
 }
-# The gate's end-to-end tests, with the daemon's state on etcd.
+# The gate's end-to-end tests, with the daemon's state on etcd. Clusters are on etcd in the gate already.
 ON_ETCD_SHARDS = {
-    "on-etcd-1": r"MachineTests\.[A-O]",
+    "on-etcd-1": r"MachineTests\.(?!Availability|Cluster)[A-O]",
     "on-etcd-2": r"MachineTests\.(?!Sandbox)[P-Z]",
 }
 NAMES = sorted([*LONG_SHARDS, *VARIANT_SHARDS, *ON_ETCD_SHARDS])
