@@ -83,14 +83,13 @@ struct LongDataTests {
                 return now.count == 2 && zip(before, now).allSatisfy { $0 + 10 < $1 }
             }
             try await host.succeed("snapshot", "create", "data", "then", limit: .seconds(300))
+            try await expectWhole("data", on: host, in: round)
+            // The writers of each VM use a whole CPU, so only one runs at a time.
+            try await host.succeed("vm", "pause", "data")
             try await host.succeed("snapshot", "restore", "then", "--as", "copy", limit: .seconds(300))
-            for name in ["data", "copy"] {
-                let seen = try await host.run("exec", name, "--", "sh", "-c", Self.look(round), limit: .seconds(300))
-                #expect(seen.lines == Self.whole, "\(name) in round \(round): \(seen)")
-            }
+            try await expectWhole("copy", on: host, in: round)
 
             try await host.succeed("vm", "kill", "--power-off", "copy")
-            try await host.succeed("vm", "pause", "data")
             // An image is made of a whole file system alone, once its journal is read.
             try await host.succeed("image", "promote", "copy", "disk", limit: .seconds(300))
             let checked = try await runProgram(
@@ -102,14 +101,20 @@ struct LongDataTests {
             try await eventually("PostgreSQL has recovered in round \(round)", within: .seconds(180)) {
                 try await host.run("exec", "copy", "--", "pg_isready", "-q").code == 0
             }
-            let recovered = try await host.run("exec", "copy", "--", "sh", "-c", Self.look(round), limit: .seconds(300))
-            #expect(recovered.lines == Self.whole, "round \(round): \(recovered)")
+            try await expectWhole("copy", on: host, in: round)
             try await host.succeed("vm", "rm", "-f", "copy")
             try await host.succeed("image", "rm", "disk")
             try await host.succeed("snapshot", "rm", "then")
             try await host.succeed("vm", "resume", "data")
         }
         try await host.succeed("vm", "rm", "-f", "data")
+    }
+
+    private func expectWhole(
+        _ name: String, on host: TestHost, in round: Int, sourceLocation: SourceLocation = #_sourceLocation
+    ) async throws {
+        let seen = try await host.run("exec", name, "--", "sh", "-c", Self.look(round), limit: .seconds(300))
+        #expect(seen.lines == Self.whole, "\(name) in round \(round): \(seen)", sourceLocation: sourceLocation)
     }
 
     /// How much was written until now: trades, and sales.
