@@ -59,7 +59,7 @@ struct OperatingTests {
             #expect(try FileFacts("\(host.root)/state").mode == 0o700)
             try host.configure("nosuch: 1\n")
             #expect(try await findings(host)["config.readable"]?.state == "failure")
-            try host.configure(host.etcd.map { "store: \($0.address())\n" } ?? "")
+            try host.configure("")
             if isInFile {
                 for path in ["", "-wal", "-shm"].map({ file + $0 }) + ["\(host.root)/state/store.json"] {
                     try removeFile(path)

@@ -35,8 +35,7 @@ struct WebAPITests {
                 try await Self.run("examples.py", on: host)
                 try await Self.run("reverse_proxy.py", on: host)
                 try await host.stopDaemon()
-                let store = host.etcd.map { "store: \($0.address())\n" } ?? ""
-                try host.configure(configuration("198.51.100.2") + store)
+                try host.configure(configuration("198.51.100.2"))
                 try await host.start()
                 try await Self.run(
                     "end_to_end.py", on: host,

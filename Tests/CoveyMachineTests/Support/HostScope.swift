@@ -80,11 +80,11 @@ extension TestHost {
 
     /// Runs a test with a further host, and ends it.
     static func with(
-        configuration: String = "", in network: TestNetwork? = nil, start: Bool = true, kernel: Bool = false,
-        networking: Bool = true, templates: Bool = true, _ body: (TestHost) async throws -> Void
+        configuration: String = "", in network: TestNetwork? = nil, store: Store = .ofRun, start: Bool = true,
+        kernel: Bool = false, networking: Bool = true, templates: Bool = true, _ body: (TestHost) async throws -> Void
     ) async throws {
         let host = try await TestHost(
-            configuration: configuration, in: network, networking: networking, templates: templates)
+            configuration: configuration, in: network, store: store, networking: networking, templates: templates)
         var failure: (any Error)?
         do {
             if kernel { try await host.startWithKernel() } else if start { try await host.start() }

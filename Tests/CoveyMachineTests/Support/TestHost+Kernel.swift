@@ -50,7 +50,7 @@ extension TestHost {
 
     private static func template() async throws -> String {
         try await RunCache.directory("root") { directory in
-            try await TestHost.with(networking: false) { host in
+            try await TestHost.with(store: .given, networking: false) { host in
                 try await host.importKernel()
                 try await host.saveRoot(to: directory)
             }

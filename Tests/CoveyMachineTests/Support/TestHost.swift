@@ -62,16 +62,16 @@ final class TestHost: Sendable {
         namespace = own
         let inside: [String] = network?.enterHost ?? own?.enter ?? []
         enter = inside + wrapper
-        fixed = inside.isEmpty ? "\nnetwork:\n  mode: off\n" : ""
-        var configuration = configuration
+        var fixed = inside.isEmpty ? "\nnetwork:\n  mode: off\n" : ""
         if case .ofRun = store, getenv("COVEY_TEST_STORE").map({ String(cString: $0) }) == "etcd" {
             let etcd = try TestEtcd(folder, enter: inside)
             try etcd.start()
-            configuration += "\nstore: \(etcd.address())\n"
+            fixed += "\nstore: \(etcd.address())\n"
             self.etcd = etcd
         } else {
             etcd = nil
         }
+        self.fixed = fixed
         try configure(configuration)
     }
 
