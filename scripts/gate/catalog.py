@@ -24,7 +24,7 @@ NOT_QUICK = (
     r"|\.QEMU(Conformance|DriverBoot|DriverFailure|Migration|Network|State)Tests/"
 )
 # These keep two cores busy by themselves.
-ALONE = r"\.(EtcdSoak|EtcdPartition|BusyHost|LongFork|LongKVM|LongPackage)Tests/|\.ExecTests/eight\("
+ALONE = r"\.(EtcdSoak|EtcdPartition|BusyHost|LongFork|LongPackage)Tests/|\.ExecTests/eight\("
 # This one counts the descriptors of its process.
 ALONE += r"|\.WholeTests/manyInterfaces\("
 # These targets take too long to be one process.

@@ -22,7 +22,7 @@ STEPS = {
     "wireguard": r"\.LongServiceTests/wireGuard",
     "previous": r"\.Long(Cluster|Package)?UpgradeTests/",
     "previous_deb": r"\.LongPackageUpgradeTests/",
-    "debs": r"\.Long(Install|KVM|Package|PackageUpgrade)Tests/",
+    "debs": r"\.Long(Install|Package|PackageUpgrade)Tests/",
 }
 
 

@@ -1,0 +1,84 @@
+#!/bin/bash
+# Runs in the nested VM: QEMU with KVM, which has other devices and saved state than its emulator.
+# shellcheck disable=SC2317 # The steps are called by name.
+# shellcheck source=Tests/CoveyMachineTests/Firecracker/steps.sh
+. /payload/steps.sh
+
+used_template() { status "$1" 'any(.timeline[]; .stage == "template")'; }
+sees_virtualization() { guest "$1" 'if grep -qwE "svm|vmx" /proc/cpuinfo; then echo true; else echo false; fi'; }
+
+cold_boot() {
+    eventually has_templates 1
+    covey vm create --name cold --cold busybox
+    same false "$(used_template cold)"
+    has_status cold .driver qemu
+    contains '"accel": "kvm"' "$(covey vm inspect -o json cold)"
+    same false "$(sees_virtualization cold)"
+    covey rm -f cold
+}
+
+template() {
+    local name
+    for name in first source; do
+        covey vm create --name $name busybox
+        same true "$(used_template $name)"
+        same 0 "$(guest $name 'dmesg | grep -c "Marking TSC unstable"')"
+    done
+    covey rm -f first
+}
+
+copies() {
+    local name boot
+    boot=$(boot_id source)
+    guest source 'echo kept >/run/mark'
+    covey fork source --name forked
+    covey fork forked --name again
+    covey snapshot create source saved
+    covey snapshot restore saved --as restored
+    covey vm suspend source
+    covey vm resume source
+    for name in source forked again restored; do
+        same "$name kept" "$(guest $name 'hostname; cat /run/mark' | xargs)"
+        same "$boot" "$(boot_id $name)"
+    done
+    covey rm -f forked again restored
+}
+
+# A guest that spins never gives its idle task a tick.
+idle_after_snapshot() {
+    covey snapshot create source again
+    guest source 'head -n 1 /proc/stat; sleep 5; head -n 1 /proc/stat' |
+        awk '{ print; busy = $2 + $4 - busy; idle = $5 - idle } END { exit !(NR == 2 && idle > busy) }'
+    covey rm -f source
+}
+
+# Four volumes are on PCI. The 23 virtio-mmio devices are the other eight, seven shares, four interfaces, the root and
+# tools disks, the channel and the entropy source.
+most_devices() {
+    local number options=() files=()
+    for number in {1..12}; do
+        covey volume create "v$number" --size 16M --raw
+        options+=(--volume "v$number:/dev/v$number")
+        files+=("/dev/v$number")
+    done
+    for number in {1..7}; do
+        mkdir -p "/srv/s$number"
+        options+=(--share "/srv/s$number:/s$number")
+        files+=("/s$number/f")
+    done
+    for number in {1..4}; do
+        covey network create "n$number" --block "10.201.$number.0/24"
+        options+=(--network "n$number")
+    done
+    covey vm create --name many --nested "${options[@]}" busybox
+    same true "$(sees_virtualization many)"
+    [ "$(guest many 'ls /sys/bus/virtio/devices | wc -l')" -ge 27 ]
+    guest many "for file in ${files[*]}; do echo x | dd of=\$file conv=fsync; done"
+    same 12 "$(guest many 'find -L /dev/v[0-9]* -type b | wc -l')"
+    same 7 "$(cat /srv/s?/f | wc -l)"
+    for number in {1..4}; do
+        guest many "arping -f -w 60 -I eth$((number - 1)) 10.201.$number.1"
+    done
+}
+
+run_steps cold_boot template copies idle_after_snapshot most_devices remove_all
