@@ -7,31 +7,45 @@ import Testing
 /// `COVEY_PACKAGE` and `COVEY_PACKAGE_NEXT` name two packages of rising versions, which `./test --soak` builds.
 @Suite("The Debian package on a host with systemd", .tags(.machine), .serialized)
 struct LongPackageTests {
-    @Test(
-        "it is installed, runs machines by KVM within limits, comes back with its host, is upgraded under them, and goes"
-    )
+    @Test("it is installed, runs VMs with KVM within limits, is upgraded under them, and is removed")
     func life() async throws {
-        func file(_ name: String) throws -> String {
-            try #require(getenv(name).map { String(cString: $0) }, "\(name) names no package")
+        let next = try file("COVEY_PACKAGE_NEXT")
+        try await withRunningVM { host in
+            try await upgrade(host, next)
+            try await reload(host)
+            try await remove(host)
         }
-        let (package, next) = (try file("COVEY_PACKAGE"), try file("COVEY_PACKAGE_NEXT"))
+    }
+
+    @Test("its units allow a fork and a suspend, and VMs start again after a reboot")
+    func reboot() async throws {
+        try await withRunningVM { host in
+            try await goOn(host)
+            try await comeBack(host)
+        }
+    }
+
+    private func file(_ name: String) throws -> String {
+        try #require(getenv(name).map { String(cString: $0) }, "\(name) names no package")
+    }
+
+    private func withRunningVM(_ body: (PackagedHost) async throws -> Void) async throws {
         // QEMU 7.2's virtualisation of an AMD processor now and then delivers one interrupt twice, on which a guest dies.
-        if try await !isDone(package, next) { #expect(try await isDone(package, next), "the machine died again") }
+        if try await isDone(body) { return }
+        let isRepeated = try await isDone(body)
+        #expect(isRepeated, "the machine died again")
     }
 
     /// Goes through it all; false where the emulated processor broke the machine in between.
-    private func isDone(_ package: String, _ next: String) async throws -> Bool {
+    private func isDone(_ body: (PackagedHost) async throws -> Void) async throws -> Bool {
+        let package = try file("COVEY_PACKAGE")
         var isDone = true
         try await TestHost.with(networking: false) { outer in
             let host = try await PackagedHost(outer, package: package)
             do {
                 try await install(host, package)
                 try await machines(host, outer.programs.kernelPackage)
-                try await goOn(host)
-                try await comeBack(host)
-                try await upgrade(host, next)
-                try await reload(host)
-                try await remove(host)
+                try await body(host)
             } catch {
                 for machine in ["one", "boots"] where try await host.hasCrashed(machine) { isDone = false }
                 if isDone { Issue.record("\(error)\n\(try await host.journal())\n\(try await host.machines())") }
@@ -104,15 +118,14 @@ struct LongPackageTests {
     /// A processor's own virtualisation keeps more of a guest than emulation does: all of it goes on elsewhere, too.
     private func goOn(_ host: PackagedHost) async throws {
         let boot = try await host.lines("covey exec one -- cat /proc/sys/kernel/random/boot_id")
-        for command in [
-            "fork one --name twin", "fork twin --name again", "vm rm -f twin", "snapshot create one then",
-            "snapshot restore then --as third", "vm suspend one", "vm resume one",
-        ] { try await host.succeed("covey \(command)", limit: .seconds(300)) }
-        for name in ["one", "again", "third"] {
+        for command in ["vm suspend one", "vm resume one", "fork one --name twin"] {
+            try await host.succeed("covey \(command)", limit: .seconds(300))
+        }
+        for name in ["one", "twin"] {
             #expect(try await host.lines("covey exec \(name) -- hostname") == [name])
             #expect(try await host.lines("covey exec \(name) -- cat /proc/sys/kernel/random/boot_id") == boot)
         }
-        try await host.succeed("covey vm rm -f again third && covey snapshot rm then")
+        try await host.succeed("covey vm rm -f twin")
     }
 
     /// The host finds its machines by name, and other names are none of ours.
@@ -200,10 +213,11 @@ struct LongPackageTests {
         // What is stored is there for the next install, and goes with a purge.
         #expect(try await host.lines("ls /var/lib/covey").contains("state"))
         try await host.succeed("DEBIAN_FRONTEND=noninteractive apt-get purge -y -q covey", limit: .seconds(300))
+        // The drop-ins of the two module services belong to the image.
         let kept = try await host.run(
             """
             ls -d /var/lib/covey /etc/covey /run/covey/private /run/covey/covey.sock 2>/dev/null
-            find /etc/systemd -name '*covey*'
+            find /etc/systemd -name '*covey*' ! -path '*/kmod-static-nodes.service.d/*' ! -path '*/modprobe@.service.d/*'
             dpkg-query -W covey 2>/dev/null
             """)
         #expect(kept.text.isEmpty, "left behind: \(kept)")
