@@ -20,9 +20,9 @@ cold_boot() {
 template() {
     local name
     for name in first source; do
-        covey vm create --name $name busybox
-        same true "$(used_template $name)"
-        same 0 "$(guest $name 'dmesg | grep -c "Marking TSC unstable"')"
+        covey vm create --name "$name" busybox
+        same true "$(used_template "$name")"
+        same 0 "$(guest "$name" 'dmesg | grep -c "Marking TSC unstable"')"
     done
     covey rm -f first
 }
@@ -38,8 +38,8 @@ copies() {
     covey vm suspend source
     covey vm resume source
     for name in source forked again restored; do
-        same "$name kept" "$(guest $name 'hostname; cat /run/mark' | xargs)"
-        same "$boot" "$(boot_id $name)"
+        same "$name kept" "$(guest "$name" 'hostname; cat /run/mark' | xargs)"
+        same "$boot" "$(boot_id "$name")"
     done
     covey rm -f forked again restored
 }
