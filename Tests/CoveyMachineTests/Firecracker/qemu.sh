@@ -22,6 +22,7 @@ template() {
     for name in first source; do
         covey vm create --name "$name" busybox
         same true "$(used_template "$name")"
+        contains "Linux version" "$(guest "$name" 'dmesg | head -n 3')"
         same 0 "$(guest "$name" 'dmesg | grep -c "Marking TSC unstable"')"
     done
     covey rm -f first
@@ -47,7 +48,7 @@ copies() {
 # A guest that spins never gives its idle task a tick.
 idle_after_snapshot() {
     covey snapshot create source again
-    guest source 'head -n 1 /proc/stat; sleep 5; head -n 1 /proc/stat' |
+    guest source 'head -n 1 /proc/stat; sleep 20; head -n 1 /proc/stat' |
         awk '{ print; busy = $2 + $4 - busy; idle = $5 - idle } END { exit !(NR == 2 && idle > busy) }'
     covey rm -f source
 }
@@ -71,6 +72,7 @@ most_devices() {
         options+=(--network "n$number")
     done
     covey vm create --name many --nested "${options[@]}" busybox
+    same false "$(used_template many)"
     same true "$(sees_virtualization many)"
     [ "$(guest many 'ls /sys/bus/virtio/devices | wc -l')" -ge 27 ]
     guest many "for file in ${files[*]}; do echo x | dd of=\$file conv=fsync; done"
