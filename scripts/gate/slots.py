@@ -82,8 +82,12 @@ def run_in_slots(jobs: list[Job], slots: int) -> Iterator[Result]:
     context = multiprocessing.get_context("fork")
     taken = context.Value("i", 0)
     reader, writer = context.Pipe(duplex=False)
+    runner = os.getpid()
 
     def take() -> Job | None:
+        # A slot outlives a runner that is killed.
+        if os.getppid() != runner:
+            return None
         with taken.get_lock():
             taken.value += 1
             return jobs[taken.value - 1] if taken.value <= len(jobs) else None
