@@ -91,6 +91,30 @@ import Testing
         await #expect(throws: CoveyError.self) { try await repositories.nodes.register(node(1), isMember: true) }
     }
 
+    @Test("a dissolved cluster keeps its nodes, but no voter, and nothing that would admit a host to the next one")
+    func dissolution() async throws {
+        let repositories = try await open()
+        let nodes = repositories.nodes
+        try await nodes.register(node(1))
+        try await nodes.formCluster(id: "old")
+        try await nodes.update(nodeID(1)) { $0.spec.voter = true }
+        try await nodes.updateStatus(nodeID(1)) { status in
+            status.voter = true
+            status.etcd = "192.0.2.1:7445"
+        }
+        try await repositories.trust.record([], publicKey: "one", of: nodeID(1))
+        try await repositories.trust.rotate(from: "A", to: "B")
+        _ = try await repositories.joinTokens.create(id: "token", secret: "secret", ttl: .seconds(60), uses: 1)
+
+        try await nodes.dissolveCluster()
+        let kept = try await nodes.get(nodeID(1))
+        #expect(!kept.spec.voter && !kept.status.voter && kept.status.etcd == nil)
+        #expect(try await !nodes.isCluster())
+        #expect(try await repositories.trust.publicKey(of: nodeID(1)) == nil)
+        #expect(try await repositories.trust.rotation() == nil)
+        #expect(try await repositories.joinTokens.list().isEmpty)
+    }
+
     @Test("a rotation advances when every node has acknowledged its step, and restarts only before it signs")
     func rotation() async throws {
         let repositories = try await open()

@@ -9,13 +9,21 @@ internal import CoveySystem
 /// What `covey` does to a root whose daemon does not run.
 enum OfflineProgram {
     static let actions = OfflineActions(
-        restore: { root, file, replaces in
+        restore: { root, source in
             let (store, etcd) = try effectiveStore(root.store, root.configuration.etcd, state: root.state)
             let state = OfflineState(folder: root.state, run: root.run, etcd: etcd)
             let report: OfflineState.Restored
-            if let file {
+            switch source {
+            case .file(let file, let replaces):
                 report = try await state.restore(file, into: store, replaces: replaces)
-            } else {
+            case .survivingWorker(let backup):
+                guard root.store == nil else {
+                    throw CoveyError(
+                        .invalid, "a worker can only restore a backup into its own SQLite store",
+                        remedy: "remove the setting store, or specify either a file or --survivor")
+                }
+                report = try await state.restoreOnWorker(backup)
+            case .survivingVoter:
                 guard store == "etcd" else {
                     throw CoveyError(
                         .invalid, "this root directory has no managed etcd member",

@@ -3,9 +3,18 @@ package import CoveyModel
 
 /// What is done to a daemon's root while the daemon does not run: by the program that knows the stores.
 package struct OfflineActions: Sendable {
-    /// Restores a backup into the store of a root, or a snapshot into its etcd; without a file that etcd goes on without
-    /// its other members. Returns what was restored.
-    package var restore: @Sendable (OfflineRoot, _ file: String?, _ replaces: Bool) async throws -> RestoredState
+    /// What a restore starts from.
+    package enum Source: Sendable {
+        /// A backup, or a snapshot of the root's etcd.
+        case file(String, replaces: Bool)
+        /// The data of the root's etcd member, whose peers are lost.
+        case survivingVoter
+        /// A backup of the cluster, whose voters are all lost.
+        case survivingWorker(backup: String)
+    }
+
+    /// Restores the state of a root. Returns what was restored.
+    package var restore: @Sendable (OfflineRoot, Source) async throws -> RestoredState
     /// Moves a root's state to another store. Returns where it was and where it is.
     package var move: @Sendable (OfflineRoot, _ target: String?) async throws -> MovedState
     /// Takes back what a root has changed of its host. Returns what was done, for people.
@@ -20,7 +29,7 @@ package struct OfflineActions: Sendable {
 
     /// Puts the actions together.
     package init(
-        restore: @escaping @Sendable (OfflineRoot, _ file: String?, _ replaces: Bool) async throws -> RestoredState,
+        restore: @escaping @Sendable (OfflineRoot, Source) async throws -> RestoredState,
         move: @escaping @Sendable (OfflineRoot, _ target: String?) async throws -> MovedState,
         uninstall: @escaping @Sendable (OfflineRoot) async throws -> [String],
         setAddress: @escaping @Sendable (OfflineRoot, NodeAddress, [NodeAddress]) async throws -> NodeAddress,

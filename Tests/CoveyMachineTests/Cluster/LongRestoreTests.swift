@@ -11,8 +11,7 @@ struct LongRestoreTests {
             let b = cluster.b
             let c = cluster.c
             let backup = "\(cluster.directory)/backup"
-            let token = try await a.succeed("cluster", "init", "-q", "--advertise", a.address).lines.joined()
-            try #require(try await b.join(token).code == 0)
+            try #require(try await b.join(try await initialize(a)).code == 0)
             try await a.succeed("kernel", "import", cluster.programs.kernelPackage)
             try await a.succeed("vm", "create", "--name", "keep", "--ttl", "1h", "busybox")
             try await a.succeed("vm", "set", "keep", "--ttl", "20s")
@@ -73,6 +72,66 @@ struct LongRestoreTests {
             try await a.awaitRun(after: shared)
             #expect(try await a.succeed("exec", "db", "md5sum", "/data/f").text == sum)
         }
+    }
+
+    @Test("a backup makes a new cluster after all voters are lost, on a worker or on an empty host")
+    func allVotersLost() async throws {
+        try await LocalCluster.with { cluster in
+            let a = cluster.a
+            let b = cluster.b
+            let c = cluster.c
+            let first = "\(cluster.directory)/first"
+            let second = "\(cluster.directory)/second"
+            let foreign = "\(cluster.directory)/foreign"
+            try await c.succeed("system", "backup", foreign)
+            try #require(try await b.join(try await initialize(a)).code == 0)
+            try await a.succeed("kernel", "import", cluster.programs.kernelPackage)
+            try await a.succeed("volume", "create", "gone", "--size", "32M")
+            try await b.succeed("volume", "create", "data", "--size", "32M")
+            try await b.succeed("vm", "create", "--name", "keep", "--volume", "data:/data", "busybox")
+            try await a.succeed("cluster", "backup", first)
+            try await b.succeed("exec", "keep", "sh", "-c", "echo memory > /dev/shm/f; echo disk > /data/f")
+
+            try await b.stop()
+            for (backup, reason) in [(first, "still answers"), (foreign, "is not of cluster")] {
+                let refused = try await b.restore("\(backup) --survivor")
+                #expect(refused.code == 4 && refused.error.contains(reason), "\(refused)")
+            }
+            try await a.powerOff()
+            try await survive(on: b, from: first)
+            let token = try await initialize(b)
+            let removal = try await b.succeed("node", "rm", "--force", "a")
+            #expect((removal.text + removal.error).contains("volume gone"), "\(removal)")
+            try #require(try await c.join(token).code == 0)
+            try await awaitOneVoter(c)
+            try await c.succeed("vm", "migrate", "keep", "--to", "c")
+            #expect(try await b.succeed("exec", "keep", "cat", "/dev/shm/f", "/data/f").lines == ["memory", "disk"])
+
+            try await b.succeed("cluster", "backup", second)
+            try await c.stop()
+            try await b.powerOff()
+            try removeTree(b.root)
+            let restored = try await b.restore(second)
+            try #require(restored.code == 0, "\(restored)")
+            try await b.start()
+            try await survive(on: c, from: second)
+            try #require(try await c.join(try await initialize(b)).code == 0)
+            try await awaitOneVoter(b)
+            try await b.succeed("node", "cordon", "c")
+            try await b.succeed("run", "--rm", "busybox", "ping", "-c", "1", "-W", "60", "keep")
+            #expect(try await b.succeed("exec", "keep", "cat", "/dev/shm/f", "/data/f").lines == ["memory", "disk"])
+        }
+    }
+
+    /// Returns the join token.
+    private func initialize(_ host: LocalCluster.Host) async throws -> String {
+        try await host.succeed("cluster", "init", "-q", "--advertise", host.address).lines.joined()
+    }
+
+    private func survive(on worker: LocalCluster.Host, from backup: String) async throws {
+        let restored = try await worker.restore("\(backup) --survivor")
+        try #require(restored.code == 0, "\(restored)")
+        try await worker.start()
     }
 
     private func expectRefusal(of backup: String, on worker: LocalCluster.Host, naming voter: LocalCluster.Host)

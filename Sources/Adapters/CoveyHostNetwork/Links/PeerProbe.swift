@@ -44,7 +44,8 @@ package struct PeerProbe: Sendable {
         ]
     }
 
-    private func connects(to port: UInt16) -> Bool {
+    /// Whether something accepts a connection on a TCP port.
+    package func connects(to port: UInt16) -> Bool {
         guard let socket = try? beginTCP(SocketEndpoint(address, port: port)) else { return false }
         return outcome(of: socket.raw, POLLOUT, within: 2 * Self.patience) == 0
     }

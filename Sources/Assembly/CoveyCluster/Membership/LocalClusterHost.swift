@@ -140,6 +140,10 @@ package final class LocalClusterHost: ClusterHost {
         try await turns.run(0) {
             if (next.withLock { $0 } ?? membership)?.address == address { return }
             let store = configuredStore == StoreRecord.own ? nil : configuredStore
+            if status.state == .standalone, try await sharesClusterStore() {
+                throw CoveyError(
+                    .conflict, "this host's store already belongs to a cluster", remedy: "use covey cluster join")
+            }
             try checkStandalone(address, needsEtcd: store == nil)
             try await pool.run { [files, node, configuredStore] in
                 // A member that was configured by hand already has a CA, which its peers trust.
@@ -156,6 +160,7 @@ package final class LocalClusterHost: ClusterHost {
                 try files.write(text: certificate, to: files.certificate)
                 try removeFile(files.failure)
             }
+            if configuredStore == nil { try await nodes.dissolveCluster() }
             let id = String(UInt64.random(in: 1 << 60 ... .max), radix: 16)
             try await commit(Membership(phase: .forming, cluster: id, address: address, isVoter: true, store: store))
         }
@@ -164,7 +169,7 @@ package final class LocalClusterHost: ClusterHost {
     package func join(at address: NodeAddress, enroll: (String, Bool) async throws -> Enrollment) async throws {
         try await turns.run(0) {
             if next.withLock({ $0 })?.address == address { return }
-            let sharesStore = try await nodes.isCluster()
+            let sharesStore = try await sharesClusterStore()
             guard configuredStore == nil || sharesStore || membership != nil else {
                 throw CoveyError(
                     .conflict, "this host is configured for the store \(try StoreRecord.name(of: configuredStore))",
@@ -222,6 +227,11 @@ package final class LocalClusterHost: ClusterHost {
     package func signer() throws -> any ClusterSigner {
         guard let membership, membership.isVoter else { throw CoveyError(.unavailable, "this node is not a voter") }
         return LocalSigner(cluster: membership.cluster, files: files, trust: trust, pool: pool)
+    }
+
+    /// A cluster's records in the root's own file come from a restore, and no other node uses them.
+    private func sharesClusterStore() async throws -> Bool {
+        try await nodes.isCluster() && configuredStore != nil
     }
 
     private func commit(_ membership: Membership) async throws {

@@ -1,4 +1,5 @@
 package import CoveyEtcdStore
+internal import CoveyHostNetwork
 package import CoveyModel
 internal import CoveyPKI
 internal import CoveySystem
@@ -39,6 +40,18 @@ package struct Membership: Hashable, Codable, Sendable {
     /// Where a node without an etcd member reaches the voters; nil on a voter, and with an external etcd.
     package func workerStore(_ files: ClusterFiles) throws -> EtcdAddress? {
         isVoter || store != nil ? nil : EtcdAddress(endpoints: try EtcdEndpoint.list(endpoints), tls: files.tls)
+    }
+
+    /// Blocks for a few seconds for each voter. Errors: ``ErrorCode/conflict`` if the etcd of one accepts a connection.
+    func requireSilentVoters() throws {
+        for endpoint in try EtcdEndpoint.list(endpoints) {
+            guard let ip = IPAddress(endpoint.host),
+                PeerProbe(node: endpoint.host, at: ip).connects(to: UInt16(clamping: endpoint.port))
+            else { continue }
+            throw CoveyError(
+                .conflict, "the etcd of a voter still answers at \(endpoint)",
+                remedy: "recover the cluster there, or switch that host off")
+        }
     }
 }
 

@@ -58,12 +58,44 @@ package struct OfflineState: Sendable {
         }
         let pool = BlockingPool("covey-backup")
         let summary = try await pool.run { try Self.summary(path) }
-        guard let header = summary.header else { throw CoveyError(.internalError, "the backup has no header") }
         try makeFolder(folder)
         let lock = try await RootLock(folder)
         defer { lock.release() }
         try refuseWorker()
         if let record = try StoreRecord.load(folder), !replaces { try record.check(address) }
+        return try await restoreLocked(path, summary, into: address, replaces: replaces, pool)
+    }
+
+    /// Takes a worker out of a cluster whose voters are all lost, and restores that cluster's backup into its own file.
+    ///
+    /// - Throws: ``ErrorCode/conflict`` for another cluster's backup, or if a voter answers: nothing was changed then.
+    package func restoreOnWorker(_ path: String) async throws -> Restored {
+        let pool = BlockingPool("covey-backup")
+        let summary = try await pool.run { try Self.summary(path) }
+        let lock = try await RootLock(folder)
+        defer { lock.release() }
+        let files = ClusterFiles(state: folder)
+        guard let membership = try files.load(), !membership.isVoter, membership.store == nil else {
+            throw CoveyError(
+                .invalid, "this host is not a worker of a cluster that runs its own etcd",
+                remedy: "specify either a file or --survivor")
+        }
+        guard summary.isOf(cluster: membership.cluster) else {
+            throw CoveyError(
+                .conflict, "the backup is not of cluster \(membership.cluster)",
+                remedy: "use a file that covey cluster backup has written on one of its nodes")
+        }
+        try await pool.run { try membership.requireSilentVoters() }
+        let restored = try await restoreLocked(path, summary, into: nil, replaces: true, pool)
+        // Last, so that an interrupted restore can be repeated.
+        try files.remove()
+        return restored
+    }
+
+    private func restoreLocked(
+        _ path: String, _ summary: BackupSummary, into address: String?, replaces: Bool, _ pool: BlockingPool
+    ) async throws -> Restored {
+        guard let header = summary.header else { throw CoveyError(.internalError, "the backup has no header") }
         let isMember = try ClusterFiles(state: folder).load() != nil
         if !isMember { try takeIdentity(header, summary) }
         if address == nil, replaces { try await setDamagedFileAside() }
@@ -71,7 +103,7 @@ package struct OfflineState: Sendable {
         try await awaken(address)
         try await withStore(address, folder: folder) { store in
             let restore = try await StoreRestore(of: summary, into: store, by: try Identity.find(folder)?.node)
-            if isMember, restore.kept != .accessAndNodes { try takeIdentity(header, summary) }
+            if isMember, address != nil, restore.kept != .accessAndNodes { try takeIdentity(header, summary) }
             let isFree = try await StoreFilling(store).isFree()
             guard isFree || replaces else {
                 throw CoveyError(
@@ -99,7 +131,8 @@ package struct OfflineState: Sendable {
         else { return }
         throw CoveyError(
             .conflict, "this node is a worker, and only a voter can restore the cluster's state",
-            remedy: "run the command on a voter: \(membership.voters.joined(separator: ", "))")
+            remedy: "run the command on a voter: \(membership.voters.joined(separator: ", ")); "
+                + "if all are permanently lost: covey cluster restore FILE --survivor")
     }
 
     /// What other daemons keep in a store is not this root's to take away. Errors: ``ErrorCode/conflict``.
@@ -225,7 +258,9 @@ package struct OfflineState: Sendable {
             try await old.checkUsable()
             let lineage = try await old.lineage()
             try record.check(lineage)
-            try await refuseOthers(old, running: false)
+            // A cluster that is formed from restored records takes their nodes along.
+            let isForming = try ClusterFiles(state: folder).load()?.phase == .forming
+            if !isForming { try await refuseOthers(old, running: false) }
             try await withStore(move.to, folder: folder) { new in
                 let filling = StoreFilling(new)
                 // Filled by a move that was ended before it was committed.

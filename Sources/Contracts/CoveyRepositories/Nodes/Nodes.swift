@@ -56,6 +56,26 @@ package struct Nodes: Sendable {
         _ = try await core.settle("forming the cluster") { try await core.store.transact(draft.transaction) }
     }
 
+    /// Removes the voters, join tokens and CA state of the cluster that restored records come from; idempotent.
+    package func dissolveCluster() async throws {
+        guard try await isCluster() else { return }
+        let ids = try await list().items.map(\.metadata.id)
+        for id in ids {
+            try await update(id) { $0.spec.voter = false }
+            try await updateStatus(id) { status in
+                status.voter = false
+                status.etcd = nil
+            }
+        }
+        let tokens = try await core.store.list(KeySpace.joinTokens).entries.map(\.key)
+        // A stored public key is enough to renew a certificate, so the nodes that do not join again must lose theirs.
+        let credentials = ids.map(KeySpace.credentials)
+        for key in tokens + credentials + [KeySpace.rotation, KeySpace.revoked, KeySpace.cluster] {
+            let removal = Transaction(success: [.delete(key)])
+            _ = try await core.settle("removing \(key)") { try await core.store.transact(removal) }
+        }
+    }
+
     /// Changes a node's facts. `change` has to be idempotent and may be called several times.
     @discardableResult
     package func updateStatus(

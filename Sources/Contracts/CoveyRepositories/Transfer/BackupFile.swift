@@ -108,6 +108,9 @@ package struct BackupSummary: Sendable {
     /// Says that the file ends here. Errors: ``ErrorCode/corrupt`` where that is too early.
     package func finish() throws(CoveyError) { try decoder.finish() }
 
+    /// Whether it is a backup of this cluster.
+    package func isOf(cluster id: String) -> Bool { cluster == Array(id.utf8) }
+
     /// Whether it knows a node.
     package func knows(_ node: NodeID) -> Bool { nodes.contains(KeySpace.node(node)) }
 }

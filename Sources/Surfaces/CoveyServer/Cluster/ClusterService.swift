@@ -35,10 +35,6 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol, APIService {
     {
         let (host, address) = (try host(), try NodeAddress(text: request.advertise))
         if host.status.state == .standalone {
-            guard try await !nodes.isCluster() else {
-                throw CoveyError(
-                    .conflict, "this host's store already belongs to a cluster", remedy: "use covey cluster join")
-            }
             // Only this version and later ones report their networks.
             if let old = try await nodes.list().items.first(where: { $0.status.hasNetworks == nil }) {
                 throw CoveyError(
@@ -216,7 +212,9 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol, APIService {
         if node.status.voter, try await nodes.list().items.count(where: \.status.voter) == 1 {
             throw CoveyError(
                 .conflict, "node \(name) is the cluster's only voter",
-                remedy: "add nodes until there are three voters, or keep it as a cluster of one")
+                remedy: try host().identity == nil
+                    ? "if this host has restored the cluster's backup, run covey cluster init first"
+                    : "add nodes until there are three voters, or keep it as a cluster of one")
         }
         if isLost, isSilent { try await context.repositories.restores.excuse(id) }
         try await context.repositories.restores.requireFinished()

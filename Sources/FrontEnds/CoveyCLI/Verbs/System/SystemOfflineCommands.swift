@@ -47,6 +47,9 @@ struct SystemRestoreCommand: Verb {
             from this member's current data instead. Both are refused while another member responds. Afterwards, run \
             `covey system uninstall` on the other members' hosts and join them again.
 
+            If all voters of a cluster are permanently lost, a backup with --survivor takes a worker out of the cluster, \
+            with its VMs. Afterwards, run `covey cluster init` on it.
+
             Example: covey system restore /var/backups/covey-2026-01-31 --root /srv/covey
             """)
 
@@ -59,18 +62,24 @@ struct SystemRestoreCommand: Verb {
     @Flag(help: "Discard the existing state.")
     var replace = false
 
-    @Flag(help: "Recover the managed etcd member after all other members are permanently lost.")
+    @Flag(help: "Recover after all other etcd members are permanently lost. A worker also needs a backup.")
     var survivor = false
 
     func validate() throws {
-        if survivor == (file != nil) { throw ValidationError("specify either a file or --survivor") }
+        if !survivor, file == nil { throw ValidationError("specify a file or --survivor") }
         if survivor && replace {
-            throw ValidationError("--survivor keeps the existing state and cannot be used with --replace")
+            throw ValidationError("--survivor cannot be used with --replace")
         }
     }
 
     func perform() async throws -> Int32 {
-        let restored = try await place.actions.restore(try place.resolved(), file, replace)
+        let source: OfflineActions.Source =
+            switch file {
+            case nil: .survivingVoter
+            case let file? where survivor: .survivingWorker(backup: file)
+            case let file?: .file(file, replaces: replace)
+            }
+        let restored = try await place.actions.restore(try place.resolved(), source)
         try global.printed.object(restored, name: restored.incarnation)
         return 0
     }
