@@ -208,6 +208,11 @@ struct QEMUCommandLineTests {
         let limits = QEMUDriver.limits(try Self.plan())
         #expect(limits.memory == .mebibytes(256 + 256 + 32 + 32 + 2))
         #expect(limits.tasks == 98)
+        for (memory, cache) in [(128, 32), (1024, 128), (8192, 256)] as [(Int64, Int64)] {
+            var plan = try Self.plan()
+            plan.memory = .mebibytes(memory)
+            #expect(QEMUDriver.limits(plan).memory == .mebibytes(memory + 256 + 32 + cache + memory / 128))
+        }
     }
 }
 

@@ -66,8 +66,10 @@ struct QEMUCommandLine: Sendable {
     /// The seccomp filter: no obsolete calls, no other identity, no children, no own scheduling.
     static let sandbox = "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny"
 
-    /// The bound of TCG's translation cache.
-    static let translationCache = ByteCount.mebibytes(32)
+    /// The bound of TCG's translation cache. QEMU discards all of it when it is full, and Python alone fills 32 MiB.
+    static func translationCache(for memory: ByteCount) -> ByteCount {
+        .mebibytes(min(max((memory.bytes >> 20) / 8, 32), 256))
+    }
 
     /// The program.
     var binary: String
@@ -109,7 +111,7 @@ struct QEMUCommandLine: Sendable {
         case .kvm: ["-accel", "kvm", "-cpu", plan.nestedVirtualization ? "host" : "host,-vmx,-svm"]
         case .tcg, .auto:
             [
-                "-accel", "tcg,tb-size=\(Self.translationCache.bytes >> 20),thread=multi",
+                "-accel", "tcg,tb-size=\(Self.translationCache(for: plan.memory).bytes >> 20),thread=multi",
                 // Told that bytes can be moved fast by one instruction (ERMS), kernel and C library move them one by one.
                 "-cpu", "max,-erms",
             ]

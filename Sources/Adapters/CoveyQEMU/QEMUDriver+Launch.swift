@@ -139,7 +139,7 @@ extension QEMUDriver {
     static func limits(_ plan: LaunchPlan) -> ResourceLimits {
         let guest = plan.state?.template == nil ? plan.memory : plan.memory.costWithTemplate
         let overhead = ByteCount.mebibytes(256).bytes + ByteCount.mebibytes(16).bytes * Int64(plan.cpus)
-        let cache = plan.accelerator == .kvm ? 0 : QEMUCommandLine.translationCache.bytes
+        let cache = plan.accelerator == .kvm ? 0 : QEMUCommandLine.translationCache(for: plan.memory).bytes
         let tables = guest.bytes / 128
         // A thread a CPU, up to 64 for the disks, and a handful of QEMU's own.
         return ResourceLimits(
