@@ -11,31 +11,32 @@ enum OfflineProgram {
     static let actions = OfflineActions(
         restore: { root, source in
             let (store, etcd) = try effectiveStore(root.store, root.configuration.etcd, state: root.state)
-            let state = OfflineState(folder: root.state, run: root.run, etcd: etcd)
-            let report: OfflineState.Restored
+            let offline = OfflineRestore(OfflineState(folder: root.state, run: root.run, etcd: etcd))
+            let report: OfflineRestore.Restored
             switch source {
             case .file(let file, let replaces):
-                report = try await state.restore(file, into: store, replaces: replaces)
+                report = try await offline.restore(file, into: store, replaces: replaces)
             case .survivingWorker(let backup):
                 guard root.store == nil else {
                     throw CoveyError(
                         .invalid, "a worker can only restore a backup into its own SQLite store",
                         remedy: "remove the setting store, or specify either a file or --survivor")
                 }
-                report = try await state.restoreOnWorker(backup)
+                report = try await offline.restoreOnWorker(backup)
             case .survivingVoter:
                 guard store == "etcd" else {
                     throw CoveyError(
                         .invalid, "this root directory has no managed etcd member",
                         remedy: "--survivor requires store: etcd")
                 }
-                report = try await state.recover(from: nil, replaces: false)
+                report = try await offline.recover(from: nil, replaces: false)
             }
             return RestoredState(
                 store: report.store, keys: report.keys, revision: report.revision, incarnation: report.incarnation)
         },
         move: { root, target in
-            let report = try await OfflineState(folder: root.state, run: root.run).move(from: root.store, to: target)
+            let offline = OfflineMove(OfflineState(folder: root.state, run: root.run))
+            let report = try await offline.move(from: root.store, to: target)
             return MovedState(from: report.from, to: report.to, incarnation: report.incarnation)
         },
         uninstall: { try await HostChanges(state: $0.state, machines: $0.machines, run: $0.run).takeBack() },

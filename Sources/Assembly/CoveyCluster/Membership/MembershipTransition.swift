@@ -60,7 +60,7 @@ package struct MembershipTransition {
         do {
             let offline = OfflineState(
                 folder: state, run: settings.paths.run, etcd: settings.etcd.applying(membership, files))
-            _ = try await offline.moveLocked(from: nil, to: StoreRecord.own)
+            _ = try await OfflineMove(offline).moveLocked(from: nil, to: StoreRecord.own)
             return true
         } catch let error as CoveyError {
             guard try await pool.run({ try isInFile() }) else { throw error }
