@@ -57,9 +57,12 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol, APIService {
         }
         try await host.join(at: address) { publicKey, hasMember in
             var node = try await nodes.get(context.settings.node)
-            if try await !nodes.isCluster() { try await checkEmpty(node) }
-            (node.status.address, node.spec.voter) = (address, hasMember)
             let client = EnrollmentClient(voters: request.peers.isEmpty ? token.voters : request.peers)
+            // The data of a node survives only if the cluster has its records, from a shared store or a backup.
+            let isKnown = try await nodes.isCluster() ? client.isKnown(node.metadata.id, token: token) : false
+            if !isKnown { try await checkEmpty(node) }
+            node.status.address = address
+            node.spec.voter = hasMember
             return try await client.enroll(node, token: token, publicKey: publicKey)
         }
         return .init()

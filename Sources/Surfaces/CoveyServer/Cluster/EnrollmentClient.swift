@@ -24,14 +24,7 @@ package struct EnrollmentClient: Sendable {
     /// The token's secret is sent only to a server whose certificate comes from the CA that the token pins.
     func enroll(_ node: Node, token: TokenText, publicKey: String) async throws -> Enrollment {
         try await askVoters { voter, host, port in
-            let ca = try await connect(host, port, trusting: nil) {
-                try await $0.getCA(.init(), options: brief).certificate
-            }
-            guard TokenText.hash(of: ca) == token.caHash else {
-                throw CoveyError(
-                    .denied, "the join token belongs to another cluster than that of \(host), or to its former CA",
-                    remedy: "create a token on the cluster that this host is to join")
-            }
+            let ca = try await fetchCA(host, port, pinnedBy: token)
             var request = Covey_Peer_EnrollRequest()
             request.protocol = EnrollmentService.protocolVersion
             (request.tokenID, request.tokenSecret, request.publicKey) = (token.id, token.secret, publicKey)
@@ -43,6 +36,12 @@ package struct EnrollmentClient: Sendable {
                 cluster: answer.cluster, ca: ca, certificate: answer.certificate,
                 store: answer.hasStore ? answer.store : nil, endpoints: answer.endpoints, voter: voter)
         }
+    }
+
+    /// Whether the token's cluster has a record of the node.
+    func isKnown(_ node: NodeID, token: TokenText) async throws -> Bool {
+        let ca = try await askVoters { _, host, port in try await fetchCA(host, port, pinnedBy: token) }
+        return try await !checkIn(node, trusting: ca, proof: nil).isRemoved
     }
 
     /// Asks whether a node has been removed. With a proof of its key, a member gets a new certificate.
@@ -57,6 +56,18 @@ package struct EnrollmentClient: Sendable {
             let answer = try await connect(host, port, trusting: ca) { try await $0.checkIn(request, options: brief) }
             return (answer.removed, answer.hasCertificate ? answer.certificate : nil)
         }
+    }
+
+    private func fetchCA(_ host: String, _ port: UInt16, pinnedBy token: TokenText) async throws -> String {
+        let ca = try await connect(host, port, trusting: nil) {
+            try await $0.getCA(.init(), options: brief).certificate
+        }
+        guard TokenText.hash(of: ca) == token.caHash else {
+            throw CoveyError(
+                .denied, "the join token belongs to another cluster than that of \(host), or to its former CA",
+                remedy: "create a token on the cluster that this host is to join")
+        }
+        return ca
     }
 
     private func askVoters<T>(_ body: (_ voter: String, _ host: String, _ port: UInt16) async throws -> T) async throws
