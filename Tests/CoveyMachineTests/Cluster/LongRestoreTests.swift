@@ -119,6 +119,7 @@ struct LongRestoreTests {
             try await a.start()
             let unrelated = try await c.join(try await initialize(a))
             #expect(unrelated.code == 4 && unrelated.error.contains("only an empty host can join"), "\(unrelated)")
+            #expect(unrelated.error.contains("use a token of") && !unrelated.error.contains("delete"), "\(unrelated)")
             try #require(try await c.join(try await initialize(b)).code == 0)
             try await awaitOneVoter(b)
             try await b.succeed("node", "cordon", "c")

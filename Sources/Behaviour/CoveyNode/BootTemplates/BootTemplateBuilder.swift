@@ -85,6 +85,7 @@ struct BootTemplateBuilder: Sendable {
             try await node.clock.sleep(.milliseconds(100))
         }
         throw CoveyError(
-            .deadline, "the guest did not get ready", remedy: "if the kernel is from an older Covey, import it again")
+            .deadline, "the guest did not get ready",
+            remedy: "the host may be overloaded; if the kernel is from an older Covey, import it again")
     }
 }

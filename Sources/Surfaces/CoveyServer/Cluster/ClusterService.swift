@@ -236,9 +236,11 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol, APIService {
             as CoveyError
             where error.code == .conflict
         {
+            let isRestored = try await nodes.isCluster()
+            let advice = isRestored ? "use a token of the cluster that this host belongs to" : "delete them"
             throw CoveyError(
                 .conflict, "only an empty host can join: \(error.message)",
-                remedy: "delete them, or make this host the first node with covey cluster init")
+                remedy: "\(advice), or make this host the first node with covey cluster init")
         }
     }
 
