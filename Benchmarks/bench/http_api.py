@@ -5,7 +5,7 @@ import json
 import statistics
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
 from typing import Any
@@ -49,9 +49,10 @@ class Client:
             raise SystemExit(f"error: {method} {path}: {content.decode()}")
         return content
 
-    def create(self) -> float:
+    def create(self, network: str) -> float:
+        request = {"name": "new", "image": "busybox", "noStart": True, "networks": [{"network": network}]}
         start = time.perf_counter()
-        self.call("POST", "vms?wait", {"name": "new", "image": "busybox", "noStart": True})
+        self.call("POST", "vms?wait", request)
         taken = time.perf_counter() - start
         self.call("DELETE", "vms/new?wait")
         return taken
@@ -70,6 +71,7 @@ def with_vms(programs: str, network: int, port: int, count: int) -> Iterator[Cli
     """A daemon with so many VMs that were never started."""
     with default_daemon(programs, network, settings=UNLIMITED | {"COVEY_HTTP_LISTEN": f"127.0.0.1:{port}"}) as daemon:
         daemon.run("tenant", "set", "default", "--allow", "none")
+        daemon.run("network", "create", "empty")
         token = daemon.run("token", "create", "bench", "--role", "operator").strip()
 
         def create(number: int) -> None:
@@ -98,7 +100,12 @@ def scale(rounds: int, programs: str) -> list[Figure]:
     ):
         # The default network has 92 addresses left, and keeps a deleted VM's for a minute.
         creates = max(90 // rounds, 1)
-        for name, call, repeats in (("list", Client.first_page, 50), ("create", Client.create, creates)):
+        cases: list[tuple[str, Callable[[Client], float], int]] = [
+            ("list", Client.first_page, 50),
+            ("create", lambda client: client.create("empty"), creates),
+            ("create-full", lambda client: client.create("default"), creates),
+        ]
+        for name, call, repeats in cases:
             medians: dict[int, list[float]] = {400: [], 4000: []}
             for _ in range(rounds):
                 pairs = [(call(few), call(many)) for _ in range(repeats)]
@@ -110,5 +117,6 @@ def scale(rounds: int, programs: str) -> list[Figure]:
 
 def http(_: None, rounds: int, programs: str) -> list[Figure]:
     """A read and a write of a VM with a token, over one TLS connection. Reference: the same calls over gRPC.
-    list, create: the first 100 of 4,000 VMs, and one more VM. Reference: the same with 400."""
+    list, create: the first 100 of 4,000 VMs, and one more VM on an empty network. create-full: on their network,
+    which has under 3 % of its addresses left. Reference: the same with 400."""
     return [*calls(rounds, programs), *scale(rounds, programs)]
