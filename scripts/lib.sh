@@ -201,7 +201,7 @@ build_programs() {
     local build=$1 target=$2 folder=.build/$1 program
     case $build in test) folder=.build-test/release ;; /*) folder=$build ;; esac
     if [ "$build" = release ]; then
-        say "build (about 20 minutes on 2 cores the first time)"
+        say "build (about 25 minutes on 2 cores the first time)"
         scripts/build-release 2>&1 | build_log ||
             fail "the build failed" "the lines above say why; about 4 GB of memory and disk are needed"
         if [ -n "${SUDO_UID:-}" ]; then chown -R "$SUDO_UID:${SUDO_GID:-0}" .build; fi
