@@ -239,7 +239,7 @@ private let goldenLine = """
     -accel
     tcg,tb-size=32,thread=multi
     -cpu
-    max,-erms
+    max,-erms,-fsrm
     -m
     size=268435456B
     -object

@@ -113,7 +113,8 @@ struct QEMUCommandLine: Sendable {
             [
                 "-accel", "tcg,tb-size=\(Self.translationCache(for: plan.memory).bytes >> 20),thread=multi",
                 // Told that bytes can be moved fast by one instruction (ERMS), kernel and C library move them one by one.
-                "-cpu", "max,-erms",
+                // With FSRM but without ERMS, the memmove of Linux 6.1 overwrites the kernel.
+                "-cpu", "max,-erms,-fsrm",
             ]
         }
     }

@@ -29,6 +29,7 @@ struct LongDebian13Tests {
             try await ssh(host)
             try await share(host)
             try await savedMemory(host)
+            try await hostsKernel(host)
             try await etcd(host)
         }
     }
@@ -79,6 +80,14 @@ struct LongDebian13Tests {
         #expect(logs.lines == [])
         try await host.succeed("vm", "rm", "-f", "box-1", "box-2", "twin")
         try await host.succeed("snapshot", "rm", "saved")
+    }
+
+    /// VMs keep their kernel when the host is upgraded from Debian 12.
+    private func hostsKernel(_ host: TestHost) async throws {
+        try await host.succeed(
+            "kernel", "import", "--name", "kept", "--no-default", host.programs.kernelPackage, limit: .seconds(180))
+        let outcome = try await host.succeed("run", "--rm", "--kernel", "kept", "--cpus", "2", "busybox", "nproc")
+        #expect(outcome.text == "2\n")
     }
 
     private func etcd(_ host: TestHost) async throws {
