@@ -142,11 +142,23 @@ struct LocalCluster: Sendable {
             // On one line, since the summary of a run shows only the first.
             Issue.record(error, "\(logs.lines.joined(separator: " ¶ "))")
         }
+        if Programs.profileVariable != nil { await cluster.stopDaemons() }
         let removed = try await cluster.script(["down"])
         #expect(removed.code == 0 && !fileExists(cluster.directory), "\(removed)")
         #expect(
             try HostProcess.all().filter { process in instances.contains { process.groups.contains("/covey-\($0)") } }
                 == [])
+    }
+
+    /// `down` kills the daemons, which then write no profile. A test may have ended some, so their pid files are stale.
+    private func stopDaemons() async {
+        let roots = Set(hosts.map(\.root))
+        func daemons() -> [HostProcess] {
+            let all = (try? HostProcess.all()) ?? []
+            return all.filter { $0.arguments.contains("daemon") && !roots.isDisjoint(with: $0.arguments) }
+        }
+        for daemon in daemons() { kill(daemon.pid, SIGTERM) }
+        try? await eventually("the daemons have exited", within: .seconds(30)) { daemons().isEmpty }
     }
 
     @discardableResult

@@ -16,6 +16,8 @@ struct Programs: Sendable {
 
     /// The top of the repository, where the tests are started.
     static let checkout = FileManager.default.currentDirectoryPath
+    /// Under `./test --coverage`, the variable that tells a program where to write its profile.
+    static let profileVariable = getenv("LLVM_PROFILE_FILE").map { "LLVM_PROFILE_FILE=\(String(cString: $0))" }
     /// These are never installed, so they come from the test build.
     private static let checkers = ["covey-disk-check", "covey-driver-check"]
     private static let needed = ["covey", "covey-guard", "covey-guest"] + checkers

@@ -76,10 +76,11 @@ struct LongSandboxTests {
 /// Runs Python modules of the directory `Sandboxes`.
 enum SandboxClients {
     static func command(_ modules: [String], _ programs: Programs, _ environment: [String]) -> [String] {
-        [
+        let profile: [String] = Programs.profileVariable.map { [$0] } ?? []
+        return [
             "env", "-i", "PATH=\(programs.folder):/usr/bin",
             "PYTHONPATH=\(Programs.checkout)/Tests/CoveyMachineTests/Sandboxes",
-        ] + environment
+        ] + profile + environment
             + ["\(Programs.checkout)/.build/sandboxes/bin/python", "-B", "-m", "unittest", "-v"] + modules
     }
 
