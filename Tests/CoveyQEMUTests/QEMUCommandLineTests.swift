@@ -27,6 +27,20 @@ struct QEMUCommandLineTests {
         #expect(Self.line(try Self.plan()).arguments == goldenLine.split(separator: "\n").map(String.init))
     }
 
+    @Test(
+        "emulated vCPUs run in parallel only from QEMU 8.1 on",
+        arguments: [
+            (2, "7.2.22", "single"), (2, "8.0.5", "single"), (2, nil, "single"), (2, "8.1.0", "multi"),
+            (2, "10.0.13", "multi"), (1, "7.2.22", "multi"),
+        ] as [(Int, String?, String)])
+    func threads(cpus: Int, version: String?, expected: String) async throws {
+        var plan = try Self.plan()
+        plan.cpus = cpus
+        var line = Self.line(plan)
+        line.threads = await TCGThreads(for: plan) { version }
+        #expect(line.arguments.contains("tcg,tb-size=32,thread=\(expected)"))
+    }
+
     @Test("with KVM the guest keeps its mitigations and measures its own clock")
     func kvm() throws {
         var plan = try Self.plan()

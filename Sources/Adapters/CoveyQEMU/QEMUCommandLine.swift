@@ -79,6 +79,8 @@ struct QEMUCommandLine: Sendable {
     var numbers: DescriptorNumbers
     /// The frequency of the host's time stamp counter in kHz; nil where there is none.
     var hostTSC: UInt64?
+    /// How emulated vCPUs map to host threads.
+    var threads: TCGThreads = .multi
 
     /// The program and its arguments.
     var arguments: [String] {
@@ -111,7 +113,8 @@ struct QEMUCommandLine: Sendable {
         case .kvm: ["-accel", "kvm", "-cpu", plan.nestedVirtualization ? "host" : "host,-vmx,-svm"]
         case .tcg, .auto:
             [
-                "-accel", "tcg,tb-size=\(Self.translationCache(for: plan.memory).bytes >> 20),thread=multi",
+                "-accel",
+                "tcg,tb-size=\(Self.translationCache(for: plan.memory).bytes >> 20),thread=\(threads.rawValue)",
                 // Told that bytes can be moved fast by one instruction (ERMS), kernel and C library move them one by one.
                 // With FSRM but without ERMS, the memmove of Linux 6.1 overwrites the kernel.
                 "-cpu", "max,-erms,-fsrm",
