@@ -2,7 +2,7 @@ package import CoveyModel
 
 extension HostFacts {
     /// The oldest QEMU that takes listening sockets under its sandbox, as tried.
-    static let oldestVersion = [7, 2]
+    static let oldestVersion: QEMUVersion = QEMUVersion("7.2")
 
     /// What the facts mean: whether machines can run, on which accelerators, and why not or not faster.
     package var driverFacts: DriverFacts {
@@ -80,9 +80,8 @@ extension HostFacts {
             return Obstacle(
                 reason: "qemu-system-x86_64 does not respond: \(text)", remedy: "reinstall it: \(install)")
         case .answers(let abilities):
-            let parts = abilities.version.split(separator: ".").map { Int($0) ?? 0 }
-            let oldest = Self.oldestVersion.map(String.init).joined(separator: ".")
-            if parts.lexicographicallyPrecedes(Self.oldestVersion) {
+            let oldest: QEMUVersion = Self.oldestVersion
+            if QEMUVersion(abilities.version) < oldest {
                 return Obstacle(
                     reason: "QEMU \(abilities.version) is too old", remedy: "install \(oldest) or later: \(install)")
             }

@@ -110,7 +110,7 @@ extension QMPClient {
     /// Loads a saved state. QEMU 9.1 deprecated `fd:` for regular files, and is the first whose `file:` is documented
     /// to take a descriptor set. Source: QEMU, docs/about/deprecated.rst.
     func load(from file: SharedDescriptor, version: String, within limit: Duration) async throws {
-        if version.split(separator: ".").compactMap({ Int($0) }).lexicographicallyPrecedes([9, 1]) {
+        if QEMUVersion(version) < QEMUVersion("9.1") {
             try await execute("getfd", .object(["fdname": .string("state")]), passing: file)
             try await migrate(from: "fd:state", within: limit)
         } else {

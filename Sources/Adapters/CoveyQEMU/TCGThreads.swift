@@ -8,7 +8,7 @@ enum TCGThreads: String, Sendable {
 
     /// Before 8.1, a vCPU can keep the translation of code that another one has just changed. Linux patches itself at
     /// every boot, and then loops on a breakpoint that is no longer there. Source: QEMU, commit deba78709a.
-    private static let firstSafeVersion: [Int] = [8, 1]
+    private static let firstSafeVersion: QEMUVersion = QEMUVersion("8.1")
 
     /// Chooses for a VM. QEMU's version is only asked for if it matters; an unknown one counts as old.
     init(for plan: LaunchPlan, version: () async -> String?) async {
@@ -16,7 +16,7 @@ enum TCGThreads: String, Sendable {
             self = .multi
             return
         }
-        let parts: [Int] = await version()?.split(separator: ".").compactMap { Int($0) } ?? []
-        self = parts.lexicographicallyPrecedes(Self.firstSafeVersion) ? .single : .multi
+        let installed: QEMUVersion = QEMUVersion(await version() ?? "")
+        self = installed < Self.firstSafeVersion ? .single : .multi
     }
 }
