@@ -101,7 +101,8 @@ struct GrowthPatch: Sendable {
     /// Bytes of a file, with zeros beyond its end.
     private static func read(_ file: Int32, at offset: Int, count: Int) throws -> [UInt8] {
         var bytes = try readBytes(file, at: offset, count: count, "an image")
-        bytes += repeatElement(0, count: count - bytes.count)
+        // `repeatElement` is hundreds of times slower in an unoptimised build.
+        bytes += [UInt8](repeating: 0, count: count - bytes.count)
         return bytes
     }
 }
