@@ -19,9 +19,11 @@ struct SuspendTests {
         let exec = "bed/\(try #require(waiting))"
         try await eventually("it waits") { try await host.succeed("logs", exec).text == "before\n" }
         let pid = try #require(try await host.inspect("bed").status.pid)
-        // QEMU is saved and restored from within its jail.
-        #expect(try listFolder("/proc/\(pid)/root/etc") == ["ld.so.cache"])
-        #expect(try listFolder("/proc/\(pid)/root/proc") == ["1", "self", "thread-self"])
+        // QEMU is saved and restored from within its jail. A coverage run wraps QEMU, and a wrapper is not jailed.
+        if Programs.profileVariable == nil {
+            #expect(try listFolder("/proc/\(pid)/root/etc") == ["ld.so.cache"])
+            #expect(try listFolder("/proc/\(pid)/root/proc") == ["1", "self", "thread-self"])
+        }
         try await host.succeed("vm", "suspend", "bed")
         let asleep = seconds()
         let seen = try await host.inspect("bed")

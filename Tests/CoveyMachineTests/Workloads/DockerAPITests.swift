@@ -93,7 +93,8 @@ enum DockerClients {
                     "FIXTURES=\(fixtures)", "PYTHONPATH=\(scripts)", "PYTHONDONTWRITEBYTECODE=1",
                 ]
                 let python = isLong ? "\(fixtures)/venv/bin/python" : "python3"
-                let words = environment + network.enterHost + [python, "-m", "unittest", "-v", module]
+                let profile = Programs.profileVariable.map { [$0] } ?? []
+                let words = environment + profile + network.enterHost + [python, "-m", "unittest", "-v", module]
                 try await untilFirst {
                     let outcome = try await runProgram("env", words, limit: .seconds(1750))
                     print(outcome.text)
