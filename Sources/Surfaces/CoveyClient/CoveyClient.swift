@@ -265,13 +265,14 @@ package struct CoveyClient: Sendable {
     func mutate(
         _ call: @Sendable () async throws -> Covey_V1_VirtualMachineMutation
     ) async throws -> Mutation<VirtualMachine> {
-        try await repeatable {
-            let answer = try await call()
-            return Mutation(
-                subject: try VirtualMachine(answer.virtualMachine),
-                operation: answer.hasOperation ? try Operation(answer.operation) : nil,
-                nodes: answer.nodes.map { NodeVerdict($0) })
-        }
+        try await repeatable { try mutation(try await call()) }
+    }
+
+    func mutation(_ answer: Covey_V1_VirtualMachineMutation) throws -> Mutation<VirtualMachine> {
+        Mutation(
+            subject: try VirtualMachine(answer.virtualMachine),
+            operation: answer.hasOperation ? try Operation(answer.operation) : nil,
+            nodes: answer.nodes.map { NodeVerdict($0) })
     }
 
     /// How long a relay waits for a daemon that has gone to come back.

@@ -50,9 +50,11 @@ package struct ImageClient: ServiceClient {
         let request = Covey_V1_DeleteImageRequest.with {
             ($0.tenant, $0.requestID, $0.name) = (tenant, requestID, name)
         }
-        return try await client.repeatable {
+        return try await client.deleting {
             let answer = try await rpc.delete(request, options: options)
             return Mutation(subject: try Image(answer.image), operation: try Operation(answer.operation))
+        } readFirst: {
+            Mutation(subject: try await get(name))
         }
     }
 

@@ -148,7 +148,11 @@ package struct MachineClient: ServiceClient {
         message.name = name
         (message.force, message.graceful) = (force, graceful)
         let request = message
-        return try await client.mutate { try await rpc.delete(request, options: options) }
+        return try await client.deleting {
+            try client.mutation(try await rpc.delete(request, options: options))
+        } readFirst: {
+            Mutation(subject: try await get(name))
+        }
     }
 
     /// What the programs in a machine listen on.

@@ -68,6 +68,12 @@ package struct ServicesClient: ServiceClient {
             $0.requestID = CoveyClient.requestID()
             $0.name = name
         }
-        return try await client.repeatable { try ReplicatedService(try await rpc.delete(request, options: options)) }
+        return try await client.deleting {
+            try ReplicatedService(try await rpc.delete(request, options: options))
+        } readFirst: {
+            var service: ReplicatedService = try await get(name)
+            service.spec.deleting = true
+            return service
+        }
     }
 }

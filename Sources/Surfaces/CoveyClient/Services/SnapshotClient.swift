@@ -52,7 +52,11 @@ package struct SnapshotClient: ServiceClient {
         let request = Covey_V1_DeleteSnapshotRequest.with {
             ($0.tenant, $0.requestID, $0.name) = (tenant, requestID, name)
         }
-        return try await client.repeatable { try mutation(try await rpc.delete(request, options: options)) }
+        return try await client.deleting {
+            try mutation(try await rpc.delete(request, options: options))
+        } readFirst: {
+            Mutation(subject: try await get(name))
+        }
     }
 
     /// Begins a new machine with a snapshot, or puts the machine that it is of back to it.

@@ -61,7 +61,11 @@ package struct TaskClient: ServiceClient {
         let request = Covey_V1_DeleteTaskRequest.with {
             ($0.tenant, $0.requestID, $0.name, $0.force) = (tenant, CoveyClient.requestID(), name, force)
         }
-        return try await client.repeatable { try BatchTask(try await rpc.delete(request, options: options)) }
+        return try await client.deleting {
+            try BatchTask(try await rpc.delete(request, options: options))
+        } readFirst: {
+            try await get(name)
+        }
     }
 
     /// Waits until something holds of a task, also across restarts and elections. Returns nil if it is removed first.

@@ -48,7 +48,11 @@ package struct VolumeClient: ServiceClient {
         let request = Covey_V1_DeleteVolumeRequest.with {
             ($0.tenant, $0.requestID, $0.name) = (tenant, requestID, name)
         }
-        return try await client.repeatable { try mutation(try await rpc.delete(request, options: options)) }
+        return try await client.deleting {
+            try mutation(try await rpc.delete(request, options: options))
+        } readFirst: {
+            Mutation(subject: try await get(name))
+        }
     }
 
     /// Deletes the anonymous volumes of a VM that is gone, except those that another VM uses.

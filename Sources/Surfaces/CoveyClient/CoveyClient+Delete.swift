@@ -1,0 +1,32 @@
+internal import CoveyModel
+internal import CoveySystem
+
+extension CoveyClient {
+    /// A delete that also succeeds if its response is lost, and the resource is gone when it is retried.
+    ///
+    /// The daemon cannot repeat that response, since it no longer has the record. So the resource is read first.
+    @_semantics("optimize.sil.specialize.generic.never")
+    func deleting<Result: Sendable>(
+        _ delete: @Sendable () async throws -> Result, readFirst read: () async throws -> Result
+    ) async throws -> Result {
+        // Inside the daemon there is no connection to lose.
+        guard endpoint != nil else { return try await repeatable(delete) }
+        let before: Result?
+        do {
+            before = try await read()
+        } catch let error as CoveyError where error.code == .denied || error.code == .notFound {
+            // The delete is still sent: it has its own permission, and its attempt is audited.
+            before = nil
+        }
+        let attempts: Guarded<Int> = Guarded(0)
+        do {
+            return try await repeatable {
+                attempts.use { $0 += 1 }
+                return try await delete()
+            }
+        } catch let error as CoveyError where error.code == .notFound {
+            guard let before, attempts.use({ $0 > 1 }) else { throw error }
+            return before
+        }
+    }
+}

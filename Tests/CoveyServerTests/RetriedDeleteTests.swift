@@ -1,0 +1,57 @@
+import CoveyModel
+import CoveyRepositories
+import CoveySystem
+import GRPCCore
+import Testing
+
+@testable import CoveyClient
+
+@Suite(.timeLimit(.minutes(10))) struct RetriedDeleteTests {
+    /// Deletes the volume `data`. The first attempt removes it, if it exists, and then fails with `loss`.
+    private func delete(on test: TestServer, loss: any Error, mayRead: Bool = true) async throws -> Volume {
+        let attempts = Guarded(0)
+        return try await test.call { client in
+            try await client.deleting {
+                attempts.use { $0 += 1 }
+                if attempts.use({ $0 > 1 }) { return try await client.volumes.delete("data").subject }
+                if let deleted = try? await client.volumes.delete("data") {
+                    try await test.repositories.volumes.remove(deleted.subject.metadata.id)
+                }
+                throw loss
+            } readFirst: {
+                guard mayRead else { throw CoveyError(.denied, "no permission to read") }
+                return try await client.volumes.get("data")
+            }
+        }
+    }
+
+    private let disconnect = RPCError(code: .unavailable, message: "the stream was closed")
+
+    @Test("a delete whose response is lost succeeds, although its retry finds nothing")
+    func lostResponse() async throws {
+        try await TestServer.with { test in
+            let volume = try await test.addVolume()
+            #expect(try await delete(on: test, loss: disconnect).metadata.id == volume.metadata.id)
+            #expect(try await test.repositories.volumes.list().items.isEmpty)
+        }
+    }
+
+    @Test("not found stays an error for a name that never existed, and for a first attempt")
+    func notFound() async throws {
+        try await TestServer.with { test in
+            #expect(await failure { try await delete(on: test, loss: disconnect) }?.code == .notFound)
+            try await test.addVolume()
+            let missing = CoveyError(.notFound, "something else is missing")
+            #expect(await failure { try await delete(on: test, loss: missing) }?.code == .notFound)
+        }
+    }
+
+    @Test("a delete needs no permission to read")
+    func withoutRead() async throws {
+        try await TestServer.with { test in
+            try await test.addVolume()
+            #expect(await failure { try await delete(on: test, loss: disconnect, mayRead: false) }?.code == .notFound)
+            #expect(try await test.repositories.volumes.list().items.isEmpty)
+        }
+    }
+}
