@@ -55,7 +55,7 @@ import Testing
             #expect(try await queues().contains("rate 16Mbit"))
             interface.receives = nil
             try await host.carry([network], [interface])
-            #expect(try await !queues().contains("tbf"))
+            #expect(try await !queues().contains("qdisc tbf "))
         }
     }
 
