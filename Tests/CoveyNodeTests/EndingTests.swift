@@ -54,7 +54,7 @@ import Testing
         "MachineActions": nil, "UnboundMachines": nil, "MachineCloning": nil, "VMPruneCommand": nil,
         "RestoreCorrection+Machines": nil, "MachineClaims": nil,
         // Other resources.
-        "Volumes": nil, "Snapshots": nil, "Tasks": nil, "ServicesService": nil,
+        "Volumes": nil, "Snapshots": nil, "Tasks": nil, "ServicesService": nil, "ServicesClient": nil,
     ]
 
     @Test("all code that asks for the end of a VM has a row")
