@@ -11,10 +11,10 @@ import Testing
     private func delete(on test: TestServer, loss: any Error, mayRead: Bool = true) async throws -> Volume {
         let attempts = Guarded(0)
         return try await test.call { client in
-            try await client.deleting {
+            try await client.deleting("data", id: \Volume.metadata.id) { reference in
                 attempts.use { $0 += 1 }
-                if attempts.use({ $0 > 1 }) { return try await client.volumes.delete("data").subject }
-                if let deleted = try? await client.volumes.delete("data") {
+                if attempts.use({ $0 > 1 }) { return try await client.volumes.delete(reference).subject }
+                if let deleted = try? await client.volumes.delete(reference) {
                     try await test.repositories.volumes.remove(deleted.subject.metadata.id)
                 }
                 throw loss
@@ -43,6 +43,30 @@ import Testing
             try await test.addVolume()
             let missing = CoveyError(.notFound, "something else is missing")
             #expect(await failure { try await delete(on: test, loss: missing) }?.code == .notFound)
+        }
+    }
+
+    @Test("a retry deletes the same VM after a rename, and not one that took its name", arguments: [false, true])
+    func renamed(nameIsTaken: Bool) async throws {
+        try await TestServer.with { test in
+            let machine = try await test.addMachine("web")
+            let other = try await test.addMachine("other")
+            let attempts = Guarded(0)
+            _ = try await test.call { client in
+                try await client.deleting("web", id: \VirtualMachine.metadata.id) { reference in
+                    attempts.use { $0 += 1 }
+                    if attempts.use({ $0 > 1 }) {
+                        return try await client.machines.delete(reference, force: true).subject
+                    }
+                    _ = try await client.machines.rename("web", to: "old")
+                    if nameIsTaken { _ = try await client.machines.rename("\(other.metadata.id)", to: "web") }
+                    throw disconnect
+                } readFirst: {
+                    try await client.machines.get("web")
+                }
+            }
+            let deleted = try await test.repositories.machines.list().items.filter(\.spec.deleting)
+            #expect(deleted.map(\.metadata.id) == [machine.metadata.id])
         }
     }
 

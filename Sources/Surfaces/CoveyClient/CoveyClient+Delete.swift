@@ -5,12 +5,14 @@ extension CoveyClient {
     /// A delete that also succeeds if its response is lost, and the resource is gone when it is retried.
     ///
     /// The daemon cannot repeat that response, since it no longer has the record. So the resource is read first.
+    /// `delete` gets the name, and in a retry the ID: by then the name may have changed, or belong to another resource.
     @_semantics("optimize.sil.specialize.generic.never")
     func deleting<Result: Sendable>(
-        _ delete: @Sendable () async throws -> Result, readFirst read: () async throws -> Result
+        _ name: String, id: (Result) -> some CustomStringConvertible,
+        _ delete: @Sendable (_ reference: String) async throws -> Result, readFirst read: () async throws -> Result
     ) async throws -> Result {
         // Inside the daemon there is no connection to lose.
-        guard endpoint != nil else { return try await repeatable(delete) }
+        guard endpoint != nil else { return try await repeatable { try await delete(name) } }
         let before: Result?
         do {
             before = try await read()
@@ -18,11 +20,12 @@ extension CoveyClient {
             // The delete is still sent: it has its own permission, and its attempt is audited.
             before = nil
         }
+        let retryReference: String = before.map { id($0).description } ?? name
         let attempts: Guarded<Int> = Guarded(0)
         do {
             return try await repeatable {
                 attempts.use { $0 += 1 }
-                return try await delete()
+                return try await delete(attempts.use { $0 > 1 } ? retryReference : name)
             }
         } catch let error as CoveyError where error.code == .notFound {
             guard let before, attempts.use({ $0 > 1 }) else { throw error }

@@ -47,10 +47,12 @@ package struct ImageClient: ServiceClient {
 
     /// Asks for an image to be deleted.
     package func delete(_ name: String, requestID: String = CoveyClient.requestID()) async throws -> Mutation<Image> {
-        let request = Covey_V1_DeleteImageRequest.with {
-            ($0.tenant, $0.requestID, $0.name) = (tenant, requestID, name)
-        }
-        return try await client.deleting {
+        try await client.deleting(name, id: \.subject.metadata.id) { reference in
+            let request: Covey_V1_DeleteImageRequest = .with {
+                $0.tenant = tenant
+                $0.requestID = requestID
+                $0.name = reference
+            }
             let answer = try await rpc.delete(request, options: options)
             return Mutation(subject: try Image(answer.image), operation: try Operation(answer.operation))
         } readFirst: {

@@ -60,10 +60,12 @@ package struct KernelClient: ServiceClient {
 
     /// Asks for a kernel to be deleted.
     package func delete(_ name: String, requestID: String = CoveyClient.requestID()) async throws -> Mutation<Kernel> {
-        let request = Covey_V1_DeleteKernelRequest.with {
-            ($0.tenant, $0.requestID, $0.name) = (tenant, requestID, name)
-        }
-        return try await client.deleting {
+        try await client.deleting(name, id: \.subject.metadata.id) { reference in
+            let request: Covey_V1_DeleteKernelRequest = .with {
+                $0.tenant = tenant
+                $0.requestID = requestID
+                $0.name = reference
+            }
             let answer = try await rpc.delete(request, options: options)
             return Mutation(subject: try Kernel(answer.kernel), operation: try Operation(answer.operation))
         } readFirst: {

@@ -142,14 +142,15 @@ package struct MachineClient: ServiceClient {
     package func delete(
         _ name: String, force: Bool = false, graceful: Bool = false, requestID: String = CoveyClient.requestID()
     ) async throws -> Mutation<VirtualMachine> {
-        var message = Covey_V1_DeleteVirtualMachineRequest()
-        message.tenant = tenant
-        message.requestID = requestID
-        message.name = name
-        (message.force, message.graceful) = (force, graceful)
-        let request = message
-        return try await client.deleting {
-            try client.mutation(try await rpc.delete(request, options: options))
+        try await client.deleting(name, id: \.subject.metadata.id) { reference in
+            let request: Covey_V1_DeleteVirtualMachineRequest = .with {
+                $0.tenant = tenant
+                $0.requestID = requestID
+                $0.name = reference
+                $0.force = force
+                $0.graceful = graceful
+            }
+            return try client.mutation(try await rpc.delete(request, options: options))
         } readFirst: {
             Mutation(subject: try await get(name))
         }

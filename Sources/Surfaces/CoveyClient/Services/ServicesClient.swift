@@ -63,13 +63,14 @@ package struct ServicesClient: ServiceClient {
     }
 
     package func delete(_ name: String) async throws -> ReplicatedService {
-        let request = Covey_V1_DeleteServiceRequest.with {
-            $0.tenant = tenant
-            $0.requestID = CoveyClient.requestID()
-            $0.name = name
-        }
-        return try await client.deleting {
-            try ReplicatedService(try await rpc.delete(request, options: options))
+        let requestID: String = CoveyClient.requestID()
+        return try await client.deleting(name, id: \.metadata.id) { reference in
+            let request: Covey_V1_DeleteServiceRequest = .with {
+                $0.tenant = tenant
+                $0.requestID = requestID
+                $0.name = reference
+            }
+            return try ReplicatedService(try await rpc.delete(request, options: options))
         } readFirst: {
             var service: ReplicatedService = try await get(name)
             service.spec.deleting = true

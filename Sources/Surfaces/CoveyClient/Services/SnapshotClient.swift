@@ -49,11 +49,13 @@ package struct SnapshotClient: ServiceClient {
     /// Asks for a snapshot to be deleted.
     package func delete(_ name: String, requestID: String = CoveyClient.requestID()) async throws -> Mutation<Snapshot>
     {
-        let request = Covey_V1_DeleteSnapshotRequest.with {
-            ($0.tenant, $0.requestID, $0.name) = (tenant, requestID, name)
-        }
-        return try await client.deleting {
-            try mutation(try await rpc.delete(request, options: options))
+        try await client.deleting(name, id: \.subject.metadata.id) { reference in
+            let request: Covey_V1_DeleteSnapshotRequest = .with {
+                $0.tenant = tenant
+                $0.requestID = requestID
+                $0.name = reference
+            }
+            return try mutation(try await rpc.delete(request, options: options))
         } readFirst: {
             Mutation(subject: try await get(name))
         }

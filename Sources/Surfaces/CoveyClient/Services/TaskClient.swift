@@ -58,11 +58,15 @@ package struct TaskClient: ServiceClient {
 
     /// Asks for the removal of a task.
     package func delete(_ name: String, force: Bool) async throws -> BatchTask {
-        let request = Covey_V1_DeleteTaskRequest.with {
-            ($0.tenant, $0.requestID, $0.name, $0.force) = (tenant, CoveyClient.requestID(), name, force)
-        }
-        return try await client.deleting {
-            try BatchTask(try await rpc.delete(request, options: options))
+        let requestID: String = CoveyClient.requestID()
+        return try await client.deleting(name, id: \.metadata.id) { reference in
+            let request: Covey_V1_DeleteTaskRequest = .with {
+                $0.tenant = tenant
+                $0.requestID = requestID
+                $0.name = reference
+                $0.force = force
+            }
+            return try BatchTask(try await rpc.delete(request, options: options))
         } readFirst: {
             try await get(name)
         }

@@ -45,11 +45,13 @@ package struct VolumeClient: ServiceClient {
 
     /// Asks for a volume to be deleted.
     package func delete(_ name: String, requestID: String = CoveyClient.requestID()) async throws -> Mutation<Volume> {
-        let request = Covey_V1_DeleteVolumeRequest.with {
-            ($0.tenant, $0.requestID, $0.name) = (tenant, requestID, name)
-        }
-        return try await client.deleting {
-            try mutation(try await rpc.delete(request, options: options))
+        try await client.deleting(name, id: \.subject.metadata.id) { reference in
+            let request: Covey_V1_DeleteVolumeRequest = .with {
+                $0.tenant = tenant
+                $0.requestID = requestID
+                $0.name = reference
+            }
+            return try mutation(try await rpc.delete(request, options: options))
         } readFirst: {
             Mutation(subject: try await get(name))
         }
