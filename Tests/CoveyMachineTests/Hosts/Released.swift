@@ -1,6 +1,7 @@
 import CoveyModel
 import CoveySystem
 import FoundationEssentials
+import Testing
 
 /// The releases in `Compatibility/`, and the comparison with the JSON that they wrote.
 enum Released {
@@ -9,6 +10,33 @@ enum Released {
     /// Oldest first.
     static func commits() throws -> [String] {
         try readText("\(directory)/releases.txt").split(separator: "\n").map(String.init)
+    }
+
+    /// Whether a release is `first` or a later one.
+    static func isRelease(_ release: String, atLeast first: String) throws -> Bool {
+        try commits().drop { $0 != first }.contains(release)
+    }
+
+    /// The commands in the sample's `printed.jsonl` still print every key and value that the release printed.
+    static func expectRecordedCommands(_ host: TestHost) async throws {
+        let lines = try readText("\(host.folder)/printed.jsonl").split(separator: "\n")
+        #expect(!lines.isEmpty)
+        for line in lines {
+            let recorded = try json(Array(line.utf8))
+            let command: String = recorded["command"]?.text ?? ""
+            let words: [String] = command.split(separator: " ").map(String.init)
+            let now = try await host.run(words + ["-o", "json"])
+            try #require(now.code == 0, "\(command): \(now)")
+            let changes = lost(recorded["output"] ?? .null, try json(now.bytes), at: command)
+            #expect(changes == [])
+        }
+    }
+
+    /// No command prints a secret's value. A rotation decrypts and authenticates each, and fails if it cannot.
+    static func expectSecretsDecrypt(_ host: TestHost, named names: [String]) async throws {
+        #expect(try await host.succeed("secret", "ls", "-q").lines.sorted() == names)
+        let rotation = try json(await host.succeed("secret", "rotate-key", "-o", "json").bytes)
+        #expect(rotation["unreadable"] == .array([]))
     }
 
     static func json(_ bytes: [UInt8]) throws -> JSONValue {

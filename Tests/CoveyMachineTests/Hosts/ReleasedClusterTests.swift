@@ -8,7 +8,9 @@ struct ReleasedClusterTests {
     /// The first release had no clusters.
     static func releases() throws -> [String] { Array(try Released.commits().dropFirst()) }
 
-    @Test("the store, tokens, tasks, backup, replica and audit log open whole", arguments: try releases())
+    @Test(
+        "the store, tokens, tasks, secret, service, backup, replica and audit log open whole", arguments: try releases()
+    )
     func opens(release: String) async throws {
         try await TestNetwork.with { network in
             // The whole block is local, so connections to b are refused without a timeout.
@@ -18,16 +20,16 @@ struct ReleasedClusterTests {
             do {
                 let unpack = #"cd "$1"; tar --no-overwrite-dir -xf "$2"; mv root/* "$3""#
                 try await runScript(unpack, host.folder, "\(Released.directory)/\(release)/cluster.tar.xz", host.root)
-                try await check(host)
+                try await check(host, hasService: Released.isRelease(release, atLeast: "47a6ef1"))
             } catch { Issue.record(error) }
             do { try await removeCluster(host) } catch { Issue.record(error) }
             #expect(await host.end() == [])
         }
     }
 
-    private func check(_ host: TestHost) async throws {
+    private func check(_ host: TestHost, hasService: Bool) async throws {
         try await host.start()
-        try await expectRecordedOutput(host)
+        try await Released.expectRecordedCommands(host)
         try await expectTokens(host)
         try await expectTaskOutput(host)
 
@@ -42,25 +44,14 @@ struct ReleasedClusterTests {
         #expect(filled.code == 0, "\(filled)")
         try await runScript(#"grep -rq access/of/team/token/ci "$1"; rm -r "$1""#, empty)
         try await host.start()
-        try await expectRecordedOutput(host)
+        try await Released.expectRecordedCommands(host)
         try await expectTokens(host)
 
+        if hasService { try await Released.expectSecretsDecrypt(host, named: ["password"]) }
         try await expectFailover(host)
+        // After a restore, no service changes until node b has reported its data or is removed.
+        if hasService { try await host.succeed("service", "rm", "queue") }
         try await expectAuditLog(host)
-    }
-
-    private func expectRecordedOutput(_ host: TestHost) async throws {
-        let lines = try readText("\(host.folder)/printed.jsonl").split(separator: "\n")
-        #expect(!lines.isEmpty)
-        for line in lines {
-            let recorded = try Released.json(Array(line.utf8))
-            let command: String = recorded["command"]?.text ?? ""
-            let words: [String] = command.split(separator: " ").map(String.init)
-            let now = try await host.run(words + ["-o", "json"])
-            try #require(now.code == 0, "\(command): \(now)")
-            let changes = Released.lost(recorded["output"] ?? .null, try Released.json(now.bytes), at: command)
-            #expect(changes == [])
-        }
     }
 
     /// A token includes the hash of the API's CA, so this also checks the stored CA.

@@ -7,7 +7,7 @@ import Testing
 /// Opens the samples that `scripts/record-release` took of each release.
 @Suite("Data written by released versions", .tags(.machine), .serialized)
 struct ReleasedDataTests {
-    @Test("the store, VM handle, backup and snapshot file open whole", arguments: try Released.commits())
+    @Test("the store, VM handle, backups, snapshot file and workloads open whole", arguments: try Released.commits())
     func opens(release: String) async throws {
         try await TestNetwork.with { network in
             try removeTree("/tmp/cvy-sample")
@@ -16,18 +16,20 @@ struct ReleasedDataTests {
             do {
                 let unpack = #"cd "$1"; tar --no-overwrite-dir -xf "$2"; mv root/* "$3""#
                 try await runScript(unpack, host.folder, "\(Released.directory)/\(release)/data.tar.xz", host.root)
-                try await check(host, hasClients: !["ac8fb76", "e13992a"].contains(release))
+                try await check(host, release: release)
             } catch { Issue.record(error) }
             let problems = await host.end()
             #expect(problems == [])
         }
     }
 
-    /// - Parameters:
-    ///   - host: Has the sample as its root.
-    ///   - hasClients: Whether the release had containers, sandboxes and the inventory.
-    /// - Throws: If a command fails.
-    private func check(_ host: TestHost, hasClients: Bool) async throws {
+    /// The host has the release's sample as its root.
+    private func check(_ host: TestHost, release: String) async throws {
+        // Containers, sandboxes and the inventory.
+        let hasClients = try Released.isRelease(release, atLeast: "1cb9dce")
+        // Secrets, services, backups of VMs, shared kernels and built templates.
+        let hasWorkloads = try Released.isRelease(release, atLeast: "47a6ef1")
+
         let handle = try readFile("\(host.folder)/handle.json")
         let decoded = try JSONDecoder().decode(MachineHandle.self, from: Data(handle))
         let encoded = try Released.json(Array(JSONEncoder().encode(decoded)))
@@ -37,12 +39,14 @@ struct ReleasedDataTests {
         try await host.start()
         try await expectRecordedOutput(host)
         if hasClients { try await expectRecordedResponses(host) }
+        if hasWorkloads { try await Released.expectRecordedCommands(host) }
         try await host.succeed("vm", "set", "full", "--label", "tier=changed")
         try await host.stopDaemon()
         try await host.succeed("system", "restore", "\(host.folder)/backup", "--root", host.root, "--replace")
         try await host.start()
         try await expectRecordedOutput(host)
         if hasClients { try await expectRecordedResponses(host) }
+        if hasWorkloads { try await checkWorkloads(host) }
 
         // The sample's kernel files are empty, so the disks are read from an export instead of being booted.
         try await host.succeed("snapshot", "import", "\(host.folder)/snapshot", "imported")
@@ -54,6 +58,88 @@ struct ReleasedDataTests {
             try await host.succeed("snapshot", "rm", name)
         }
         if hasClients { try await deleteSandbox(host) }
+    }
+
+    private func checkWorkloads(_ host: TestHost) async throws {
+        let secrets = ["password", "token"]
+        try await Released.expectSecretsDecrypt(host, named: secrets)
+        // That store has kept its own secrets and backup store through the restore, but an empty one gets the backup's.
+        try await host.stopDaemon()
+        try await runScript(#"rm "$1"/state/store.*"#, host.root)
+        try await host.succeed("system", "restore", "\(host.folder)/backup", "--root", host.root)
+        try await host.start()
+        try await Released.expectSecretsDecrypt(host, named: secrets)
+
+        try await expectService(host)
+        try await expectSharedContainers(host)
+        try await expectVMBackup(host)
+        try await expectTemplate(host)
+    }
+
+    /// The service is scaled to 0, and still has the volumes of its replicas and its previous version.
+    private func expectService(_ host: TestHost) async throws {
+        let volumes = try await inspect(host, "service", "db")["status"]?["volumes"]
+        #expect(volumes == .array(["db-state-1", "db-state-2"]))
+        for slot in 1...2 { #expect(try await mark(host, inVolume: "db-state-\(slot)") == ["replica \(slot)"]) }
+        try await host.succeed("service", "rollback", "db")
+        #expect(try await inspect(host, "service", "db")["spec"]?["current"]?["number"]?.whole == 1)
+    }
+
+    /// The containers have run in one VM, and are stopped.
+    private func expectSharedContainers(_ host: TestHost) async throws {
+        let first = try #require(try await inspect(host, "vm", "first")["metadata"]?["id"])
+        let sharing = try await inspect(host, "vm", "second")["spec"]?["runtime"]?["kernelSharing"]
+        for namespace in ["network", "ipc", "pid"] { #expect(sharing?[namespace] == first, "\(namespace)") }
+        #expect(try await mark(host, inVolume: "media") == ["first", "second"])
+    }
+
+    /// The backup's kernel files are empty too. A restore skips them, because the store has a kernel with their digest.
+    private func expectVMBackup(_ host: TestHost) async throws {
+        let backups = try await host.succeed("backup", "ls", "ledger", "-q").lines
+        try #require(backups.count == 1)
+        try await host.succeed("backup", "restore", backups[0], "--as", "restored", "--no-start")
+        let spec = try await inspect(host, "vm", "restored")["spec"]
+        #expect(try await mark(host, inImage: #require(spec?["imageID"]?.text), at: "/mark") == ["root"])
+        #expect(try await mark(host, inVolume: "restored-books") == ["volume"])
+    }
+
+    /// The recorded responses cover the template's tags. Deleting it also deletes the snapshot of its start command.
+    private func expectTemplate(_ host: TestHost) async throws {
+        let printed = try await host.succeed("image", "inspect", "e2b/web:default", "--tenant", "agents", "-o", "json")
+        let image = try #require(try Released.json(printed.bytes)["metadata"]?["id"]?.text)
+        #expect(try await mark(host, inImage: image, at: "/etc/mark") == ["template"])
+        let api = try await e2bAPI(host)
+        _ = try await curl(host, ["--request", "DELETE", "--header", api.header, "\(api.url)/templates/web"])
+        #expect(try await host.succeed("snapshot", "ls", "--tenant", "agents", "-q").lines == ["prepared"])
+    }
+
+    private func inspect(_ host: TestHost, _ noun: String, _ name: String) async throws -> JSONValue {
+        try Released.json(await host.succeed(noun, "inspect", name, "-o", "json").bytes)
+    }
+
+    private func mark(_ host: TestHost, inVolume name: String) async throws -> [String] {
+        let id = try #require(try await inspect(host, "volume", name)["metadata"]?["id"]?.text)
+        return try await runScript(#"debugfs -R 'cat /mark' "$1""#, "\(host.root)/volumes/\(id)/volume.img").lines
+    }
+
+    private func mark(_ host: TestHost, inImage id: String, at path: String) async throws -> [String] {
+        try await runScript(#"debugfs -R "cat $2" "$1""#, "\(host.root)/images/\(id)/root.ext4", path).lines
+    }
+
+    /// The address of the E2B API, and the header with a new key of the tenant `agents`.
+    private func e2bAPI(_ host: TestHost) async throws -> (url: String, header: String) {
+        let printed = try await host.succeed("e2b", "env", "--no-build", "--tenant", "agents", "-o", "json")
+        let variables = try Released.json(printed.bytes)
+        let key = try #require(variables["E2B_API_KEY"]?.text)
+        let url = try #require(variables["E2B_API_URL"]?.text)
+        return (url, "X-API-Key: \(key)")
+    }
+
+    /// Sends a request from the host's network namespace, and returns the body of a successful response.
+    private func curl(_ host: TestHost, _ request: [String]) async throws -> [UInt8] {
+        let outcome = try await runProgram("env", host.enter + ["curl", "-fsS", "--noproxy", "*"] + request)
+        try #require(outcome.code == 0, "\(request.suffix(1)): \(outcome)")
+        return outcome.bytes
     }
 
     /// The host's own cleanup covers only the default tenant.
@@ -81,10 +167,7 @@ struct ReleasedDataTests {
 
     /// Docker's and E2B's APIs still return every key and value that the release returned.
     private func expectRecordedResponses(_ host: TestHost) async throws {
-        let printed = try await host.succeed("e2b", "env", "--no-build", "--tenant", "agents", "-o", "json")
-        let variables = try Released.json(printed.bytes)
-        let key = try #require(variables["E2B_API_KEY"]?.text)
-        let address = try #require(variables["E2B_API_URL"]?.text)
+        let api = try await e2bAPI(host)
         let responses = try readText("\(host.folder)/responses.jsonl").split(separator: "\n")
             .map { try Released.json(Array($0.utf8)) }
         #expect(Set(responses.map { $0["api"]?.text }) == ["docker", "e2b"])
@@ -93,10 +176,9 @@ struct ReleasedDataTests {
             let request: [String] =
                 recorded["api"]?.text == "docker"
                 ? ["--unix-socket", "\(host.root)/covey-docker.sock", "http://docker\(path)"]
-                : ["--header", "X-API-Key: \(key)", address + path]
-            let now = try await runProgram("env", host.enter + ["curl", "-fsS", "--noproxy", "*"] + request)
-            try #require(now.code == 0, "\(path): \(now)")
-            #expect(Released.lost(recorded["body"] ?? .null, try Released.json(now.bytes), at: path) == [])
+                : ["--header", api.header, api.url + path]
+            let now = try Released.json(await curl(host, request))
+            #expect(Released.lost(recorded["body"] ?? .null, now, at: path) == [])
         }
     }
 
