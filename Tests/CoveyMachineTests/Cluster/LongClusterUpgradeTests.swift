@@ -20,6 +20,10 @@ struct LongClusterUpgradeTests {
             try await a.succeed("kernel", "import", cluster.programs.kernelPackage)
             var before: [VirtualMachine] = []
             for host in [b, c] { before.append(try await createReplicated(on: host)) }
+            try await a.succeed("secret", "create", "password", input: Array("first".utf8))
+            try await a.succeed(
+                "service", "create", "--name", "web", "--node", "a", "--min-ready", "1s", "--secret",
+                "PASSWORD=password", "busybox", "sleep", "3600")
             let task = "until [ $(date +%s) -ge $0 ]; do sleep 1; done; sleep 5; echo task $COVEY_TASK_INDEX"
             try await a.succeed(
                 "task", "run", "-d", "--name", "batch", "--count", "12", "--parallel", "2", "busybox", "sh", "-c", task,
@@ -31,12 +35,7 @@ struct LongClusterUpgradeTests {
                     for old in before { try await expectUndisturbed(old, through: host) }
                     guard host.name == "a" else { continue }
                     #expect(try await a.run("task", "logs", "batch.11").text.isEmpty, "tasks must still be queued")
-                    // The latest release has this feature, so it works while the versions are mixed.
-                    try await a.succeed("vm", "set", "on-b", "--cluster-port", "8080:80")
-                    #expect(
-                        try await a.status().warnings.contains {
-                            $0.hasPrefix("off until node b is upgraded: ") && $0.contains("replica-moves")
-                        })
+                    try await useFeaturesOfLatestRelease(through: a)
                 }
                 try await a.succeed("task", "wait", "batch")
                 for index in 0..<12 {
@@ -58,6 +57,16 @@ struct LongClusterUpgradeTests {
                 }
             }
         }
+    }
+
+    /// Every node has these features, so they work while the versions are mixed.
+    private func useFeaturesOfLatestRelease(through host: LocalCluster.Host) async throws {
+        try await host.succeed("vm", "set", "on-b", "--cluster-port", "8080:80")
+        try await host.succeed("secret", "rotate-key")
+        try await host.succeed("service", "update", "web", "-e", "VERSION=2")
+        let replicas = try await host.succeed("vm", "ls", "-q", "-l", "covey.service=web").lines
+        try #require(replicas.count == 1, "\(replicas)")
+        #expect(try await host.succeed("exec", replicas[0], "sh", "-c", "echo $VERSION $PASSWORD").lines == ["2 first"])
     }
 
     /// Starts a host's daemon from the programs that are installed on it.

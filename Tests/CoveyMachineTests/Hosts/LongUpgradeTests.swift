@@ -25,9 +25,10 @@ struct LongUpgradeTests {
         try await host.start()
         try await host.importKernel()
         try await host.succeed("volume", "create", "data", "--size", "64M")
+        try await host.succeed("secret", "create", "password", input: Array("first".utf8))
         try await host.succeed(
             "vm", "create", "--name", "old", "--label", "tier=web", "--volume", "data:/data", "--restart", "always",
-            "busybox")
+            "--secret", "PASSWORD=password", "busybox")
         try await host.succeed("vm", "create", "--name", "still", "--no-start", "busybox")
         let stack = "\(host.folder)/stack.yaml"
         let text = "stack: s\nmachines:\n  source: { image: busybox, memory: 192M, env: { A: b }, restart: always }\n"
@@ -43,6 +44,7 @@ struct LongUpgradeTests {
         let worker = try await startTask(host)
         try await host.succeed("image", "tag", "busybox", "box")
         _ = try await docker(host, "run -d --name app -m 192m -v own:/d box sleep 900")
+        _ = try await docker(host, "run -d --name sidecar -v own:/d box sleep 900")
         let container = try await host.bootID("app")
         let script = "i=0; while [ $i -lt 600 ]; do echo line $i; i=$((i+1)); usleep 50000; done; exit 6"
         let exec = try #require(try await host.succeed("exec", "-d", "old", "--", "sh", "-c", script).lines.first)
@@ -73,6 +75,9 @@ struct LongUpgradeTests {
         _ = try await docker(host, "exec app touch /d/kept")
         #expect(try await docker(host, "inspect -f {{.HostConfig.Memory}} app") == ["\(192 << 20)"])
         _ = try await docker(host, "rm -f app")
+        // The new daemon has adopted the shared VM, which outlives its first container.
+        #expect(try await docker(host, "exec sidecar ls /d/kept") == ["/d/kept"])
+        _ = try await docker(host, "rm -f sidecar")
         #expect(try await docker(host, "run --rm -v own:/d box ls /d/kept") == ["/d/kept"])
         let logs = try await host.succeed("logs", "-f", "old/\(exec)")
         #expect(logs.lines == (0..<600).map { "line \($0)" }, "\(logs.lines.count) lines")
@@ -83,6 +88,7 @@ struct LongUpgradeTests {
         #expect(try await host.bootID("old") != boot)
         #expect(try await agentVersion(host) == CoveyVersion.current)
         #expect(try await host.succeed("exec", "old", "--", "cat", "/data/file").text == "kept\n")
+        #expect(try await host.guest("old", "echo $PASSWORD").lines == ["first"])
         try await host.succeed("vm", "start", "still")
         try await host.succeed("vm", "rm", "-f", "still")
         try await host.succeed("vm", "resume", "asleep")

@@ -91,7 +91,6 @@ class Upgrade(unittest.TestCase):
     def queue_tasks(self):
         self.sql("create table writes (task int); create table upgraded (node text)")
         self.await_replica()
-        # On 0.2.0, an array can stall if the node that took it becomes the leader later. This one is upgraded first.
         self.a.sh(
             f"covey task run -d --name batch --count {TASKS} --parallel 2 -e PGPASSWORD=for-tests "
             f"software bash -c {shlex.quote(TASK)}"
