@@ -3,7 +3,7 @@ internal import CoveySystem
 internal import Glibc
 internal import Synchronization
 
-/// Blobs by their digest, each once: `sha256/HEX`, half ones in `partial/HEX`.
+/// Blobs by their digest, each once: `sha256/HEX`, half ones in `partial/HEX`. The ``ManifestCache`` is in `manifests`.
 ///
 /// What a running pull needs is marked, and nothing marked is removed.
 final class BlobStore: Sendable {
@@ -15,6 +15,7 @@ final class BlobStore: Sendable {
     }
 
     private let root: String
+    private let manifests: ManifestCache
     private let transfer: BlobTransfer
     private let pool = BlockingPool("covey-blobs")
     private let state = Mutex(State())
@@ -22,6 +23,7 @@ final class BlobStore: Sendable {
 
     init(root: String, limits: TransferLimits) {
         self.root = root
+        manifests = ManifestCache(directory: "\(root)/manifests")
         transfer = BlobTransfer(limits: limits)
     }
 
@@ -88,7 +90,7 @@ final class BlobStore: Sendable {
             for folder in ["sha256", "partial"] { try makeFolder("\(self.root)/\(folder)") }
         }
         _ = try await transfer.fetch(to: file, wanted, progress: progress, open: open)
-        try await publish(file, digest)
+        try await publish(file, to: path(digest))
     }
 
     /// A random name for a partial file. It has the form of a digest, so that a sweep recognises it.
@@ -101,6 +103,30 @@ final class BlobStore: Sendable {
 
     /// Keeps bytes that were verified. The blob has to be marked.
     func keep(_ bytes: [UInt8], as digest: ContentDigest) async throws {
+        try await write(bytes, as: digest, to: path(digest))
+    }
+
+    /// Caches a pulled manifest and its index until the image's configuration is collected. That has to be marked.
+    func cache(_ found: FoundManifest) async throws {
+        let configuration = found.manifest.config.digest
+        let documents = [(digest: found.digest, bytes: found.bytes), found.index].compactMap { $0 }
+        let digests = documents.map(\.digest)
+        mark(digests)
+        defer { unmark(digests) }
+        for (digest, bytes) in documents {
+            let target = manifests.path(digest, of: configuration)
+            let present = try await pool.run { @Sendable () throws in try self.manifests.read(target) }
+            if present != bytes { try await write(bytes, as: digest, to: target) }
+        }
+        try await pool.run { @Sendable () throws in try self.manifests.trim(configuration, keeping: digests) }
+    }
+
+    /// A cached manifest or index, verified; nil if there is none.
+    func cachedManifest(_ digest: ContentDigest) async throws -> [UInt8]? {
+        try await pool.run { @Sendable () throws in try self.manifests.document(digest) }
+    }
+
+    private func write(_ bytes: [UInt8], as digest: ContentDigest, to target: String) async throws {
         try await turns.run(digest) {
             let partial = partial(digest)
             try await pool.run { cancellation in
@@ -113,14 +139,13 @@ final class BlobStore: Sendable {
                     throw FullDisk.explain(error, doing: "storing \(digest)")
                 }
             }
-            try await publish(partial, digest)
+            try await publish(partial, to: target)
         }
     }
 
     /// Takes in a file that lies on the same file system and was verified.
-    func publish(_ file: String, _ digest: ContentDigest) async throws {
+    private func publish(_ file: String, to target: String) async throws {
         try await pool.run { @Sendable () throws in
-            let target = self.path(digest)
             try makeFolder(parentFolder(target))
             try check("rename", target) { rename(file, target) }
             try syncFolder(parentFolder(target))
@@ -193,6 +218,11 @@ final class BlobStore: Sendable {
                     guard let digest = ContentDigest(hex: name) else { continue }
                     if kind == "sha256", kept.contains(digest.description) { continue }
                     bytes += try self.removeUnmarked("\(folder)/\(name)", digest)
+                }
+            }
+            for (path, configuration) in try self.manifests.entries() where !kept.contains("\(configuration)") {
+                try self.state.withLock { state in
+                    if state.marks[configuration] == nil { try removeFile(path) }
                 }
             }
             return ByteCount(bytes)

@@ -39,7 +39,7 @@ package struct RegistryImages: LayeredImages {
                 reference, plainHTTP: pull.plainHTTP, credentials: access, reach: pull.reach, settings: settings,
                 session: session)
             let platform = Platform.of(settings.architecture)
-            let found = try await repository.image(platform)
+            let found = try await repository.image(platform, cachedIn: blobs)
             let target = try await hasDisk(found.digest.description) ? nil : folder
             return try await fetch(found, of: repository, platform, into: target, progress)
         }
@@ -73,6 +73,7 @@ package struct RegistryImages: LayeredImages {
         let hold = BlobHold { [blobs] in blobs.unmark(digests) }
         try await blobs.keep(found.bytes, as: found.digest)
         try await bring(manifest.config, "the image's configuration", repository) { _, _ in }
+        try await blobs.cache(found)
         return try await unpack(
             found, reference: repository.reference.canonical, platform, into: folder, hold, progress
         ) { layer, progress in
@@ -102,7 +103,7 @@ package struct RegistryImages: LayeredImages {
             reference: reference, manifestDigest: found.digest.description,
             configurationDigest: manifest.config.digest.description, layers: manifest.layers.map(\.model),
             history: document.steps)
-        origin.indexDigest = found.index?.description
+        origin.indexDigest = found.index?.digest.description
         return UnpackedImage(origin: origin, configuration: programs, hold: hold)
     }
 

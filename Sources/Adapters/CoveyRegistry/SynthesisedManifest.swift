@@ -1,5 +1,4 @@
 internal import CoveyModel
-internal import Crypto
 internal import FoundationEssentials
 
 /// A manifest that we write ourselves, the same bytes for the same content.
@@ -24,9 +23,6 @@ struct SynthesisedManifest: Encodable {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         let bytes = Array(try encoder.encode(self))
-        guard let digest = ContentDigest(hex: hexadecimal(SHA256.hash(data: bytes))) else {
-            throw CoveyError(.internalError, "invalid digest")
-        }
-        return FoundManifest(manifest: manifest, digest: digest, bytes: bytes)
+        return FoundManifest(manifest: manifest, digest: try ContentDigest.of(bytes), bytes: bytes)
     }
 }

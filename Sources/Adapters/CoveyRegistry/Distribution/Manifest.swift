@@ -152,7 +152,7 @@ struct FoundManifest: Sendable {
     var digest: ContentDigest
     var bytes: [UInt8]
     /// The index that listed it.
-    var index: ContentDigest?
+    var index: (digest: ContentDigest, bytes: [UInt8])?
 }
 
 /// An image's configuration and layers.

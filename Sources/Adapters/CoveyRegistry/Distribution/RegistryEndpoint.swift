@@ -24,6 +24,10 @@ final class RegistryEndpoint: Sendable {
     private let tokens = Mutex<[String: Token]>([:])
     private let turns = Turns<String>()
 
+    /// The server of `docker.io`.
+    static let dockerHost = "registry-1.docker.io"
+
+    private static let manifestHeaders = MediaType.accepted.map { (name: "Accept", value: $0) }
     private static let shortestLife: Duration = .seconds(60)
     private static let answerLimit = 1 << 20
 
@@ -35,12 +39,31 @@ final class RegistryEndpoint: Sendable {
         self.credentials = credentials
     }
 
+    /// Whether its claim to have a manifest gives access to the cached copy. A restricted tenant could run a registry
+    /// that claims another tenant's manifest, but controls neither the mirrors nor Docker Hub.
+    var isTrusted: Bool { reach == nil || base.host() == Self.dockerHost }
+
+    /// A manifest's digest and type, from one HEAD request; nil if the server does not give a SHA-256 digest.
+    ///
+    /// An error status or a failed transfer also gives nil: the GET that follows retries, and has the error's details.
+    func head(_ repository: String, _ selector: String) async throws -> (digest: ContentDigest, type: String?)? {
+        do {
+            let answer = try await withDeadline(session.limits.answer, "contacting \(name)") {
+                try await self.open(
+                    "/v2/\(repository)/manifests/\(selector)", repository, headers: Self.manifestHeaders, method: .HEAD)
+            }
+            guard answer.status == 200,
+                let digest = answer.headers.first(name: "Docker-Content-Digest").flatMap({ ContentDigest($0) })
+            else { return nil }
+            return (digest, answer.headers.first(name: "Content-Type"))
+        } catch is TransferFailure { return nil }
+    }
+
     /// Asks for a manifest: its bytes and its type.
     func manifest(_ repository: String, _ selector: String) async throws -> (bytes: [UInt8], type: String?) {
         try await retrying {
             let answer = try await self.open(
-                "/v2/\(repository)/manifests/\(selector)", repository,
-                headers: MediaType.accepted.map { (name: "Accept", value: $0) })
+                "/v2/\(repository)/manifests/\(selector)", repository, headers: Self.manifestHeaders)
             guard answer.status == 200 else {
                 throw await self.problem(answer, "\(self.name)/\(repository):\(selector)")
             }

@@ -1,6 +1,5 @@
 internal import CoveyModel
 internal import CoveySystem
-internal import Crypto
 internal import FoundationEssentials
 
 /// A repository in a registry with its mirrors, which are asked first.
@@ -10,7 +9,7 @@ struct RegistryRepository: Sendable {
     /// Whether the caller is a restricted tenant.
     let isRestricted: Bool
 
-    private static let dockerHost = "registry-1.docker.io"
+    private typealias Document = (manifest: Manifest, digest: ContentDigest, bytes: [UInt8])
 
     /// A repository. Credentials go to the registry itself, never to a mirror. `reach` does not apply to mirrors,
     /// which the administrator chose.
@@ -46,27 +45,28 @@ struct RegistryRepository: Sendable {
         session: HTTPSession
     ) throws(CoveyError) -> RegistryEndpoint {
         let scheme = plainHTTP || settings.plainHTTP.contains(registry) ? "http" : "https"
-        let host = registry == "docker.io" ? dockerHost : registry
+        let host = registry == "docker.io" ? RegistryEndpoint.dockerHost : registry
         guard let base = URL(string: "\(scheme)://\(host)"), HTTPOrigin(base) != nil else {
             throw CoveyError(.invalid, "\(registry) is not a valid registry host")
         }
         return RegistryEndpoint(base: base, name: registry, session: session, credentials: credentials, reach: reach)
     }
 
-    /// The manifest for a platform, verified.
-    func image(_ platform: Platform) async throws -> FoundManifest {
-        let first = try await manifest(reference.selector, expected: reference.digest, size: nil)
+    /// The manifest for a platform, verified. Documents that `blobs` has cached are not downloaded again.
+    func image(_ platform: Platform, cachedIn blobs: BlobStore) async throws -> FoundManifest {
+        let first = try await manifest(reference.selector, expected: reference.digest, size: nil, blobs)
         switch first.manifest {
         case .image(let image): return FoundManifest(manifest: image, digest: first.digest, bytes: first.bytes)
         case .index(let entries):
             let chosen = try Manifest.choose(platform, from: entries)
-            let second = try await manifest(chosen.digest.description, expected: chosen.digest, size: chosen.size)
+            let second = try await manifest("\(chosen.digest)", expected: chosen.digest, size: chosen.size, blobs)
             guard case .image(let image) = second.manifest else {
                 throw CoveyError(
                     .unsupported, "the image's index refers to another index",
                     remedy: "report this to the image's publisher")
             }
-            return FoundManifest(manifest: image, digest: second.digest, bytes: second.bytes, index: first.digest)
+            return FoundManifest(
+                manifest: image, digest: second.digest, bytes: second.bytes, index: (first.digest, first.bytes))
         }
     }
 
@@ -82,13 +82,16 @@ struct RegistryRepository: Sendable {
     }
 
     private func manifest(
-        _ selector: String, expected: ContentDigest?, size: Int64?
-    ) async throws -> (manifest: Manifest, digest: ContentDigest, bytes: [UInt8]) {
+        _ selector: String, expected: ContentDigest?, size: Int64?, _ blobs: BlobStore
+    ) async throws -> Document {
         try await first { endpoint in
-            let (bytes, type) = try await endpoint.manifest(reference.repository, selector)
-            guard let digest = ContentDigest(hex: hexadecimal(SHA256.hash(data: bytes))) else {
-                throw CoveyError(.internalError, "invalid digest")
+            if let cached = try await cached(selector, at: endpoint, blobs),
+                expected == nil || cached.digest == expected, size == nil || size == Int64(cached.bytes.count)
+            {
+                return cached
             }
+            let (bytes, type) = try await endpoint.manifest(reference.repository, selector)
+            let digest = try ContentDigest.of(bytes)
             guard expected == nil || digest == expected, size == nil || size == Int64(bytes.count) else {
                 throw CoveyError(
                     .corrupt,
@@ -98,6 +101,20 @@ struct RegistryRepository: Sendable {
             }
             return (try Manifest.read(bytes, type: type), digest, bytes)
         }
+    }
+
+    /// The cached document that the server has under a tag or digest; nil if it has to be downloaded.
+    ///
+    /// Docker Hub counts a GET of a manifest towards its pull limit, but not a HEAD. The HEAD is sent for a digest too,
+    /// since it shows that the caller may read the manifest.
+    private func cached(_ selector: String, at endpoint: RegistryEndpoint, _ blobs: BlobStore) async throws -> Document?
+    {
+        guard endpoint.isTrusted, let head = try await endpoint.head(reference.repository, selector),
+            let bytes = try await blobs.cachedManifest(head.digest),
+            // If the type contradicts the document, the response to the GET decides.
+            let manifest = try? Manifest.read(bytes, type: head.type)
+        else { return nil }
+        return (manifest, head.digest, bytes)
     }
 
     /// Asks the servers in their order; what a mirror fails at, the next one is asked.
