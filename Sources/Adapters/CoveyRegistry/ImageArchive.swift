@@ -164,7 +164,7 @@ struct ImageArchive {
         }
         // Docker writes no manifest: this is the one that a registry would have been given.
         let manifest = ImageManifestV2(
-            config: try descriptor(image.configuration, MediaType.dockerConfiguration),
+            config: try descriptor(image.configuration, MediaType.configuration),
             layers: try image.layers.map { try descriptor($0, layerType(of: $0)) })
         let written = try SynthesisedManifest(manifest).bytes()
         return Found(manifest: written, reference: image.tags?.first)
@@ -181,11 +181,11 @@ struct ImageArchive {
     }
 
     private func layerType(of path: String) throws -> String {
-        guard let digest = find(path)?.digest else { return MediaType.dockerLayer }
+        guard let digest = find(path)?.digest else { return MediaType.layer }
         let file = try openFile(blobs.path(digest), .readOnly)
         let magic = try readSome(file.raw, limit: 4) ?? []
         if magic == [0x28, 0xB5, 0x2F, 0xFD] { return MediaType.layerZstd }
-        return magic.starts(with: [0x1F, 0x8B]) ? MediaType.dockerLayerGzip : MediaType.dockerLayer
+        return magic.starts(with: [0x1F, 0x8B]) ? MediaType.layerGzip : MediaType.layer
     }
 
     private func find(_ path: String) -> (digest: ContentDigest, size: Int64)? {
