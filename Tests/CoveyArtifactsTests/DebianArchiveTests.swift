@@ -12,7 +12,7 @@ import Testing
             let archive = try await DebianArchive.isolated(
                 in: "\(folder)/apt", mirror: mirror?.uri, pool: BlockingPool())
             let package = try await DebianKernelPackage.download(into: folder, from: archive)
-            #expect(package.contains("/linux-image-6.1."))
+            #expect(package.image.contains("/linux-image-6.1.") && package.parts.isEmpty)
             #expect(try listFolder("\(folder)/apt/lists").contains { $0.hasSuffix("bookworm_InRelease") })
         }
     }

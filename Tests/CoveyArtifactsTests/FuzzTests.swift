@@ -45,7 +45,7 @@ struct FuzzTests {
         var kernel = file
         switch try KernelFile.recognise(file, subject: "input") {
         case .package:
-            try source.unpackPackage(file)
+            try source.unpackPackages([file])
             kernel = image
         case .archive:
             try source.unpackCollection(file)

@@ -122,7 +122,7 @@ struct KernelStoreTests {
     @Test("a .deb file is imported; a damaged one is corrupt and leaves nothing")
     func packageFile() async throws {
         try await withScratch { folder in
-            let package = try await DebianKernelPackage.download(into: folder)
+            let package = try await DebianKernelPackage.download(into: folder).image
             let store = KernelStore(root: "\(folder)/kernels", agent: agent)
             let bytes = try readFile(package)
             for damage in [bytes.count - 5_000_000, 5_000_000, 4000, 100] {

@@ -61,6 +61,17 @@ import Testing
         }
     }
 
+    @Test("a kernel from a linux-binary package is named by its release", arguments: ["", "unsigned-"])
+    func splitKernelName(_ variant: String) async throws {
+        try await TestServer.with { test in
+            try await test.call { client in
+                let file = "linux-binary-\(variant)7.1.3+deb13-cloud-amd64_7.1.3-1~bpo13+1_amd64.deb"
+                let made = try await client.kernels.importKernel(.file(name: file, bytes: { nil }, modules: nil))
+                #expect(made.subject.metadata.name == "7.1.3+deb13-cloud-amd64")
+            }
+        }
+    }
+
     @Test("a file's bytes reach the node, and the kernel's source names the spooled file")
     func fileKernel() async throws {
         try await TestServer.with { test in

@@ -12,7 +12,7 @@ extension KernelStore {
         in staging: String, from source: KernelSource, agent: GuestAgent, _ progress: @escaping ProgressHandler
     ) async throws -> KernelManifest {
         let file: String
-        let subject: String
+        var parts: [String] = []
         var tree: String?
         var archive = DebianArchive.host
         switch source {
@@ -21,11 +21,9 @@ extension KernelStore {
             if try await !DebianArchive.isConfiguredOnHost(pool) {
                 archive = try await .isolated(in: "\(staging)/apt", mirror: mirror, pool: pool)
             }
-            file = try await DebianKernelPackage.download(into: staging, from: archive)
-            subject = file.split(separator: "/").last.map(String.init) ?? file
+            (file, parts) = try await DebianKernelPackage.download(into: staging, from: archive)
         case .file(let path, let modules):
             file = path
-            subject = path.split(separator: "/").last.map(String.init) ?? path
             tree = modules
         }
         progress("kernel", nil, nil, nil)
@@ -34,8 +32,8 @@ extension KernelStore {
         if let toolsDisk { try await extract(toolsDisk, in: staging) }
         let moduleTree = toolsDisk == nil ? tree : nil
         let target = "\(staging)/\(KernelStore.kernelName)"
-        let kernel = try await pool.run { cancellation in
-            try unpack(file, modules: moduleTree, subject: subject, staging: staging, cancellation)
+        let kernel = try await pool.run { [parts] cancellation in
+            try unpack(file, parts: parts, modules: moduleTree, staging: staging, cancellation)
         }
         progress("modules", nil, nil, nil)
         try await index(kernel.release, in: staging)
@@ -105,9 +103,13 @@ extension KernelStore {
         }
     }
 
-    private func unpack(
-        _ file: String, modules: String?, subject: String, staging: String, _ cancellation: Cancellation
+    /// Unpacks the kernel and its modules into the staging directory. Blocks.
+    ///
+    /// - Parameter parts: The packages that the package `file` is split into.
+    func unpack(
+        _ file: String, parts: [String], modules: String?, staging: String, _ cancellation: Cancellation
     ) throws -> UnpackedKernel {
+        let subject = file.split(separator: "/").last.map(String.init) ?? file
         let image = "\(staging)/vmlinuz"
         let target = "\(staging)/\(KernelStore.kernelName)"
         let tree = "\(staging)/root/modules"
@@ -115,20 +117,22 @@ extension KernelStore {
         try makeFolder(tree, mode: 0o755)
         let source = ModuleSource(modules: tree, kernel: image, subject: subject, cancellation: cancellation)
         let isPackage: Bool
+        var isFromDebs = false
         switch try KernelFile.recognise(file, subject: subject) {
         case .package:
             isPackage = true
-            try source.unpackPackage(file)
+            isFromDebs = true
+            try source.unpackPackages([file] + parts)
         case .archive:
             isPackage = true
-            try source.unpackCollection(file)
+            isFromDebs = try source.unpackCollection(file)
         case .bootImage, .elf: isPackage = false
         }
         let kernel = try KernelFile.unpack(isPackage ? image : file, to: target, subject: subject, cancellation)
         try letMachinesRead(target)
         if isPackage {
             try removeFile(image)
-            if file.hasPrefix(staging) { try removeFile(file) }
+            for path in [file] + parts where path.hasPrefix(staging) { try removeFile(path) }
         }
         if let modules {
             let source = ModuleSource(
@@ -151,7 +155,21 @@ extension KernelStore {
             }
             try makeFolder("\(tree)/\(kernel.release)", mode: 0o755)
         }
+        if isFromDebs, modules == nil { try requireAllParts(in: tree, release: kernel.release, subject: subject) }
         return kernel
+    }
+
+    /// Refuses an incomplete set of split packages, whose kernel would seem to lack drivers or to need none. Blocks.
+    private func requireAllParts(in modules: String, release: String, subject: String) throws {
+        let tree = "\(modules)/\(release)"
+        var missing: [String] = []
+        let listsNoModules = try fileExists("\(tree)/modules.order") && FileFacts("\(tree)/modules.order").size == 0
+        if !fileExists("\(tree)/kernel"), !listsNoModules { missing.append("linux-modules-\(release)") }
+        if !fileExists("\(tree)/modules.builtin") { missing.append("linux-base-\(release)") }
+        guard !missing.isEmpty else { return }
+        throw CoveyError(
+            .invalid, "\(subject) contains only a part of kernel \(release)",
+            remedy: "add \(missing.joined(separator: " and ")) to the packages that you import")
     }
 
     /// A VMM opens kernel and initramfs once more as its own user; the folders above let nobody else in.

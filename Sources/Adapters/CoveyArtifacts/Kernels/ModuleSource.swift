@@ -18,30 +18,41 @@ struct ModuleSource {
     /// The folders of a tree of modules.
     private static let tops: Set = ["kernel", "updates", "extra", "weak-updates"]
 
-    /// Unpacks a Debian package: `boot/vmlinuz-*` to ``kernel``, `lib/modules` to ``modules``. Blocks.
-    func unpackPackage(_ path: String) throws {
+    /// Unpacks Debian packages: the boot image to ``kernel``, `lib/modules` to ``modules``. Blocks.
+    func unpackPackages(_ paths: [String]) throws {
+        for path in paths { try unpackPackage(path) }
+        try requireKernel("is a package without a kernel")
+    }
+
+    private func unpackPackage(_ path: String) throws {
         let file = try openFile(path, .readOnly)
         let package = try Archive(descriptor: file.raw, .debian, subject: subject, cancellation)
         while let member = try package.next() {
             guard member.path.hasPrefix("data.tar") else { continue }
             try unpack(try Archive(entryOf: package, .tar, subject: subject))
-            try requireKernel("is a package without a kernel")
             return
         }
         throw CoveyError(.corrupt, "\(subject) is a damaged Debian package", remedy: "fetch it again")
     }
 
     /// Unpacks an archive: Debian packages in it, or `boot/vmlinuz-*` and `lib/modules` themselves. Blocks.
-    func unpackCollection(_ path: String) throws {
+    ///
+    /// - Returns: Whether it contained packages.
+    @discardableResult
+    func unpackCollection(_ path: String) throws -> Bool {
         let file = try openFile(path, .readOnly)
-        try unpack(try Archive(descriptor: file.raw, .tar, subject: subject, cancellation), hasPackages: true)
+        let packages = try unpack(
+            try Archive(descriptor: file.raw, .tar, subject: subject, cancellation), hasPackages: true)
         try requireKernel("contains no kernel: neither a linux-image package nor boot/vmlinuz")
+        return packages > 0
     }
 
     private func requireKernel(_ what: String) throws {
         guard let kernel, !fileExists(kernel) else { return }
         throw CoveyError(
-            .invalid, "\(subject) \(what)", remedy: "use the package that contains boot/vmlinuz, not a metapackage")
+            .invalid, "\(subject) \(what)",
+            remedy: "use the package that contains vmlinuz, not a metapackage. If it depends on linux-binary, "
+                + "linux-modules and linux-base packages of its release, import those three together")
     }
 
     /// Unpacks a Debian package that lies in an archive.
@@ -49,7 +60,8 @@ struct ModuleSource {
         let package = try Archive(entryOf: outer, .debian, subject: name)
         while let member = try package.next() {
             guard member.path.hasPrefix("data.tar") else { continue }
-            return try unpack(try Archive(entryOf: package, .tar, subject: name))
+            try unpack(try Archive(entryOf: package, .tar, subject: name))
+            return
         }
         throw CoveyError(.corrupt, "\(name) is a damaged Debian package", remedy: "fetch it again")
     }
@@ -77,7 +89,9 @@ struct ModuleSource {
     /// - Parameters:
     ///   - release: Whose modules the archive may hold from its top; nil where it has none there.
     ///   - hasPackages: Whether packages in it are unpacked. Those in a package never are: each level takes processes.
-    private func unpack(_ archive: Archive, release: String? = nil, hasPackages: Bool = false) throws {
+    /// - Returns: The number of packages that were unpacked.
+    @discardableResult
+    private func unpack(_ archive: Archive, release: String? = nil, hasPackages: Bool = false) throws -> Int {
         var total: Int64 = 0
         var (count, packages) = (0, 0)
         while let entry = try archive.next() {
@@ -104,6 +118,7 @@ struct ModuleSource {
                 try writeAll(file.raw, bytes, target)
             }
         }
+        return packages
     }
 
     /// Where an entry goes; nil for what is not wanted.
@@ -129,6 +144,10 @@ struct ModuleSource {
                 return nil
             }
             return "\(modules)/\(release)/" + inner.joined(separator: "/")
+        }
+        // Debian's linux-binary packages keep the boot image beside the modules. One in `boot` takes precedence.
+        if entry.kind == .file, rest.count == 4, rest.last == "vmlinuz" || rest.last == "vmlinuz.unsigned" {
+            return kernel.flatMap { fileExists($0) ? nil : $0 }
         }
         return "\(modules)/" + rest.dropFirst(2).joined(separator: "/")
     }

@@ -117,7 +117,8 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol, APIService
         }
         if name.hasSuffix(".deb") {
             name = String(name.prefix { $0 != "_" })
-            for prefix in ["linux-image-unsigned-", "linux-image-"] where name.hasPrefix(prefix) {
+            let prefixes = ["linux-image-unsigned-", "linux-image-", "linux-binary-unsigned-", "linux-binary-"]
+            for prefix in prefixes where name.hasPrefix(prefix) {
                 name.removeFirst(prefix.count)
             }
         }

@@ -88,8 +88,8 @@ struct KernelImportCommand: Verb {
             if modules != nil { throw ValidationError("--modules requires a single kernel file") }
             let archive = try sources.count > 1 ? TarStream(files: sources) : TarStream(folder: source)
             // The one that holds the kernel gives the name.
-            let image = sources.first { $0.split(separator: "/").last?.hasPrefix("linux-image") == true }
-            let title = image?.split(separator: "/").last.map { String($0) } ?? name
+            let files = sources.compactMap { $0.split(separator: "/").last.map { String($0) } }
+            let title = files.first { $0.hasPrefix("linux-image") || $0.hasPrefix("linux-binary") } ?? name
             return .file(name: title, bytes: { try await archive.next() }, modules: nil)
         }
         let file = try SentFile(source)
