@@ -64,10 +64,10 @@ package struct HostExamination: Sendable {
                     found.append(Finding(FirecrackerFactsReader.readAlone().driverFacts))
                     found.append(Finding(HostCheck.read(binary: settings.cloudHypervisor).driverFacts))
                 }
-                if found.contains(where: { $0.check == "network.nftables" && $0.state == .pass }),
-                    let firewall = FirewallCheck.finding(stateDirectory: settings.paths.state)
-                {
-                    found.append(firewall)
+                if found.contains(where: { $0.check == "network.nftables" && $0.state == .pass }) {
+                    let state = settings.paths.state
+                    if let iptables = FirewallCheck.finding(stateDirectory: state) { found.append(iptables) }
+                    if let firewalld = FirewallCheck.firewalldFinding(stateDirectory: state) { found.append(firewalld) }
                 }
                 return found
             }

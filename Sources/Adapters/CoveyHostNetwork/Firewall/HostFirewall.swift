@@ -4,6 +4,8 @@ internal import CoveySystem
 /// Other software's firewall rules, such as Docker's and ufw's. An accept in Covey's table cannot overrule their drop,
 /// so they need exceptions in their own chains. Calls block, and act on the thread's network namespace.
 package struct HostFirewall: Sendable {
+    private static let firewalldTable = "firewalld"
+
     private let names: HostNames
     /// Exists once the operator has asked for exceptions.
     private let consentFile: String
@@ -37,14 +39,27 @@ package struct HostFirewall: Sendable {
         for chain in try survey().iptables { try chain.removeExceptions() }
     }
 
-    /// Describes native nftables chains that drop by default and do not mention the bridges. Covey does not edit them.
+    /// Whether firewalld rejects the VMs' forwarded traffic or DNS queries; nil if it has no nftables table.
+    package func isBlockedByFirewalld() throws -> Bool? {
+        let chains = try baseChains().filter { $0.table == Self.firewalldTable }
+        guard !chains.isEmpty else { return nil }
+        return try chains.contains { chain in
+            let trace = try ChainTrace(chain, names: names)
+            return trace.denial != nil && !(chain.hook == "input" && trace.acceptsDNS)
+        }
+    }
+
+    /// The commands that put the bridges into firewalld's trusted zone, now and after a reload.
+    package var firewalldRemedy: String {
+        ["", "--permanent "].map { "sudo firewall-cmd \($0)--zone=trusted --change-interface=\(names.bridgePrefix)+" }
+            .joined(separator: " && ")
+    }
+
+    /// Describes native nftables chains that deny by default and do not mention the bridges. Covey does not edit them.
     func nativeProblems() throws -> [String] {
-        try survey().native.filter { $0.policy == "drop" }.compactMap { chain in
-            let listing = try HostProgram.nft.run(["list", "chain", chain.family, chain.table, chain.name])
-            let own = String(decoding: listing.text, as: UTF8.self).split(separator: "\n").filter {
-                $0.contains(names.bridgePrefix)
-            }
-            guard own.allSatisfy({ chain.hook == "input" && $0.contains("dport 53 ") }) else { return nil }
+        try survey().native.compactMap { chain in
+            let trace = try ChainTrace(chain, names: names)
+            guard let denial = trace.denial, !trace.hasBridgeRule else { return nil }
             let bridges = "\"\(names.bridgePrefix)*\""
             let (loss, rules) =
                 chain.hook == "forward"
@@ -53,17 +68,27 @@ package struct HostFirewall: Sendable {
                     "DNS",
                     "`iifname \(bridges) meta l4proto { tcp, udp } th dport 53 accept` and `iifname \(bridges) ct status dnat accept`"
                 )
-            return "nftables chain \(chain.family) \(chain.table) \(chain.name) drops by default, so VMs may have no "
-                + "\(loss): add \(rules) to it"
+            let (cause, position) =
+                switch denial {
+                case .policy: ("drops by default", "to it")
+                case .rule: ("ends in a reject or drop", "before that rule")
+                }
+            return "nftables chain \(chain.family) \(chain.table) \(chain.name) \(cause), so VMs may have no "
+                + "\(loss): add \(rules) \(position)"
         }
     }
 
-    private func survey() throws -> (iptables: [IPTablesChain], native: [FirewallContents.BaseChain]) {
+    /// The input and forward chains of other software. No instance of Covey denies another's traffic by default.
+    private func baseChains() throws -> [FirewallContents.BaseChain] {
         let output = try HostProgram.nft.run(["-j", "list", "chains"])
         guard output.isSuccess else { throw Firewall.refused(output.errors) }
+        return try FirewallContents.filterChains(json: output.text).filter { !$0.table.hasPrefix("covey-") }
+    }
+
+    private func survey() throws -> (iptables: [IPTablesChain], native: [FirewallContents.BaseChain]) {
         var iptables: [IPTablesChain] = []
         var native: [FirewallContents.BaseChain] = []
-        for chain in try FirewallContents.filterChains(json: output.text) where chain.table != names.table {
+        for chain in try baseChains() where chain.table != Self.firewalldTable {
             if chain.table == "filter", chain.family != "inet", chain.name == chain.hook.uppercased(),
                 let known = try IPTablesChain(chain.name, of: "\(chain.family)tables-nft", names: names)
             {

@@ -46,7 +46,23 @@ struct IPTablesChain {
             ?? rules.count
     }
 
-    private static func deniesAll(_ rule: String) -> Bool { rule == "-j DROP" || rule.hasPrefix("-j REJECT") }
+    private static func deniesAll(_ rule: String) -> Bool {
+        let action = withoutLeadingComment(rule)
+        return action == "-j DROP" || action.hasPrefix("-j REJECT")
+    }
+
+    /// A comment is listed as a match, but matches every packet. iptables quotes one that is not a single word.
+    private static func withoutLeadingComment(_ rule: String) -> Substring {
+        let option = "-m comment --comment "
+        guard rule.hasPrefix(option) else { return rule[...] }
+        var rest = rule.dropFirst(option.count)
+        var isQuoted = false
+        while let character = rest.popFirst(), isQuoted || character != " " {
+            if character == "\\" { rest = rest.dropFirst() }
+            if character == "\"" { isQuoted.toggle() }
+        }
+        return rest
+    }
 
     /// Inserts the exceptions that are needed and missing.
     func addExceptions() throws {
