@@ -82,7 +82,7 @@ def bare_qemu(disk: Path, kernel: Path, initrd: Path, *more: str, image: Path | 
         -m {(512 << 20) + 8192}B -object memory-backend-memfd,id=mem0,size={(512 << 20) + 8192} -display none
         -kernel {kernel} -initrd {initrd} -serial null -no-reboot -device virtio-blk-device,drive=disk,serial=covey-root
         -blockdev driver=raw,node-name=disk,discard=unmap,file.driver=file,file.discard=unmap,file.filename={disk}
-        -chardev socket,id=qmp,fd={theirs.fileno()} -mon chardev=qmp,mode=control"""
+        -chardev socket,id=qmp,fd={theirs.fileno()} -qmp chardev:qmp"""
     command = ["qemu-system-x86_64", *options.split(), "-append", kernel_arguments(), *more]
     with subprocess.Popen(command, pass_fds=[theirs.fileno()]) as process:
         try:

@@ -19,7 +19,28 @@ struct QEMUCommandLineTests {
     }
 
     private static func line(_ plan: LaunchPlan, tsc: UInt64? = 2_600_000) -> QEMUCommandLine {
-        QEMUCommandLine(binary: "/usr/bin/qemu", plan: plan, numbers: DescriptorNumbers(plan), hostTSC: tsc)
+        QEMUCommandLine(
+            binary: "/usr/bin/qemu", plan: plan, numbers: DescriptorNumbers(plan), hostTSC: tsc,
+            version: QEMUVersion("7.2.22"))
+    }
+
+    @Test(
+        "no version gets an option that it deprecates",
+        arguments: [
+            ("7.2.22", "guest=web,debug-threads=on"), ("10.2.1", "guest=web,debug-threads=on"),
+            ("11.0.0", "guest=web"), ("12.1.0", "guest=web"), (nil, "guest=web"),
+        ] as [(String?, String)])
+    func deprecatedOptions(version: String?, name: String) throws {
+        var plan = try Self.plan()
+        plan.acceptsMembers = true
+        var line = Self.line(plan)
+        line.version = version.map { QEMUVersion($0) }
+        func values(of option: String) -> [String] {
+            zip(line.arguments, line.arguments.dropFirst()).filter { $0.0 == option }.map(\.1)
+        }
+        #expect(values(of: "-name") == [name])
+        #expect(values(of: "-qmp") == ["chardev:control", "chardev:sharing"])
+        #expect(values(of: "-mon") == [])
     }
 
     @Test("the whole line for a plan under emulation")
@@ -274,8 +295,8 @@ private let goldenLine = """
     chardev:console
     -chardev
     socket,id=control,fd=14,server=on,wait=off
-    -mon
-    chardev=control,mode=control
+    -qmp
+    chardev:control
     -device
     virtio-serial-device,id=serial0,max_ports=2
     -chardev

@@ -56,6 +56,24 @@ private struct FakeQEMU: Sendable {
 
 @Suite("QMP")
 struct QMPClientTests {
+    @Test(
+        "KVM support is queried with the command that the version does not deprecate",
+        arguments: [
+            ("7.2.22", "query-kvm", #"{"enabled":false,"present":true}"#, true),
+            ("10.2.1", "query-kvm", #"{"enabled":false,"present":false}"#, false),
+            ("11.0.0", "query-accelerators", #"{"enabled":"tcg","present":["kvm","qtest","tcg"]}"#, true),
+            ("11.1.3", "query-accelerators", #"{"enabled":"tcg","present":["qtest","tcg"]}"#, false),
+        ])
+    func kvmSupport(version: String, command: String, response: String, expected: Bool) async throws {
+        try await FakeQEMU.with { qemu in
+            try await qemu.greet()
+            async let hasKVM = HostFactsReader.hasKVM(qemu.client, version: QEMUVersion(version))
+            #expect(try await qemu.hear() == #"{"execute":"\#(command)","id":2}"#)
+            try await qemu.say(#"{"return":\#(response),"id":2}"# + "\n")
+            #expect(try await hasKVM == expected)
+        }
+    }
+
     @Test("a handshake, a command, an event between, and answers out of order and in pieces")
     func conversation() async throws {
         try await FakeQEMU.with { qemu in

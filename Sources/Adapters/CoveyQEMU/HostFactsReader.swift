@@ -89,10 +89,16 @@ package struct HostFactsReader: Sendable {
         defer { client.close() }
         let version = try await client.handshake(within: .seconds(20))
         let machines = try await client.execute("query-machines").elements ?? []
-        let kvm = try await client.execute("query-kvm")["present"]
         return QEMUAbilities(
             path: path, version: version, hasMicroVM: machines.contains { $0["name"]?.text == "microvm" },
-            hasKVM: kvm == .bool(true))
+            hasKVM: try await Self.hasKVM(client, version: QEMUVersion(version)))
+    }
+
+    /// Whether a QEMU was built with KVM. QEMU 11 deprecates `query-kvm`. Source: QEMU, qapi/accelerator.json.
+    static func hasKVM(_ client: QMPClient, version: QEMUVersion) async throws -> Bool {
+        if version < QEMUVersion("11") { return try await client.execute("query-kvm")["present"] == .bool(true) }
+        let accelerators = try await client.execute("query-accelerators")["present"]?.elements ?? []
+        return accelerators.contains(.string("kvm"))
     }
 
     /// Starts it, and keeps no copy of its end of the connection, so that its own end shows.
@@ -104,9 +110,9 @@ package struct HostFactsReader: Sendable {
                 name: name,
                 arguments: [
                     path, "-machine", "none", "-nodefaults", "-no-user-config", "-display", "none", "-S",
-                    "-chardev", "socket,id=qmp,fd=\(number)", "-mon", "chardev=qmp,mode=control",
-                    "-sandbox", QEMUCommandLine.sandbox,
-                ], user: Self.user, descriptors: [PassedDescriptor(far, as: number)],
+                    "-chardev", "socket,id=qmp,fd=\(number)", "-sandbox", QEMUCommandLine.sandbox,
+                ] + QEMUCommandLine.monitor(on: "qmp"),
+                user: Self.user, descriptors: [PassedDescriptor(far, as: number)],
                 limits: ResourceLimits(memory: .mebibytes(256), tasks: 32, openFiles: 256)))
         return stream
     }

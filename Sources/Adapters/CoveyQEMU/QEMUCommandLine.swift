@@ -81,6 +81,12 @@ struct QEMUCommandLine: Sendable {
     var hostTSC: UInt64?
     /// How emulated vCPUs map to host threads.
     var threads: TCGThreads = .multi
+    /// The installed QEMU; nil if unknown, which leaves out the options that only some versions accept.
+    var version: QEMUVersion?
+
+    /// A QMP monitor on a chardev. QEMU 11.1 deprecates `-mon` for an object that older versions lack; this short form
+    /// works in all. Source: QEMU, docs/about/deprecated.rst.
+    static func monitor(on chardev: String) -> [String] { ["-qmp", "chardev:\(chardev)"] }
 
     /// The program and its arguments.
     var arguments: [String] {
@@ -90,7 +96,10 @@ struct QEMUCommandLine: Sendable {
     }
 
     private var identity: [String] {
-        ["-name", "guest=\(escaped(plan.name)),debug-threads=on", "-uuid", plan.machine.description]
+        // QEMU 11 always names its threads, and deprecates the option.
+        let namesThreadsOnRequest = version.map { $0 < QEMUVersion("11") } ?? false
+        let threadNames = namesThreadsOnRequest ? ",debug-threads=on" : ""
+        return ["-name", "guest=\(escaped(plan.name))\(threadNames)", "-uuid", plan.machine.description]
     }
 
     /// PIT and PIC stay on: without them a guest hangs under TCG. The CPUs stay stopped (`-S`), and a reset of the
@@ -189,17 +198,12 @@ struct QEMUCommandLine: Sendable {
     }
 
     private var control: [String] {
-        [
-            "-chardev", "socket,id=control,fd=\(numbers.control),server=on,wait=off",
-            "-mon", "chardev=control,mode=control",
-        ]
+        ["-chardev", "socket,id=control,fd=\(numbers.control),server=on,wait=off"] + Self.monitor(on: "control")
     }
 
     private var sharingControl: [String] {
         guard let number = numbers.sharing else { return [] }
-        return [
-            "-chardev", "socket,id=sharing,fd=\(number),server=on,wait=off", "-mon", "chardev=sharing,mode=control",
-        ]
+        return ["-chardev", "socket,id=sharing,fd=\(number),server=on,wait=off"] + Self.monitor(on: "sharing")
     }
 
     /// What it goes on from is read when the control socket says so.

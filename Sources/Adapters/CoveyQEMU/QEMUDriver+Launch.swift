@@ -103,10 +103,12 @@ extension QEMUDriver {
         _ plan: LaunchPlan, _ binary: String, _ tsc: UInt64?, _ undo: UndoList
     ) async throws -> (SupervisedProcess, ByteStream, QEMUCommandLine, state: SharedDescriptor?) {
         let threads: TCGThreads = await TCGThreads(for: plan) { await fingerprint().version }
+        let version = await knownVersion().map { QEMUVersion($0) }
         let numbers = DescriptorNumbers(plan)
         let files = try await pool.run { [openTap] in try LaunchFiles(plan, numbers, undo: undo, openTap: openTap) }
         let stream = try await ByteStream.connect(to: plan.controlSocket, reactor: reactor)
-        let command = QEMUCommandLine(binary: binary, plan: plan, numbers: numbers, hostTSC: tsc, threads: threads)
+        let command = QEMUCommandLine(
+            binary: binary, plan: plan, numbers: numbers, hostTSC: tsc, threads: threads, version: version)
         let groups = plan.accelerator == .kvm ? try await pool.run { KVMDevice.probe().groups } : []
         var request = SpawnRequest(
             name: plan.processName, arguments: command.arguments, user: plan.user, groups: groups,

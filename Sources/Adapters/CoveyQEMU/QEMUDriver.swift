@@ -26,6 +26,8 @@ package struct QEMUDriver: VMMDriver {
     let supervisor: any ProcessSupervisor
     let binary: String?
     let facts: @Sendable () async -> HostFacts
+    /// QEMU's version if the caller supplies the facts. Otherwise nil, which spares each launch a probe.
+    let knownVersion: @Sendable () async -> String?
     let deadlines: Deadlines
     let openTap: @Sendable (String) throws -> FileDescriptor
     let pool = BlockingPool("covey-qemu")
@@ -44,6 +46,7 @@ package struct QEMUDriver: VMMDriver {
         self.openTap = openTap ?? { try Tap.open($0) }
         let reader = HostFactsReader(reactor: reactor, supervisor: supervisor, binary: binary)
         self.facts = facts ?? { await reader.read() }
+        knownVersion = { await facts?().driverFacts.version }
     }
 
     package var name: DriverName { .qemu }
