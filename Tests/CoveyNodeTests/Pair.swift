@@ -3,6 +3,7 @@ import CoveyRepositories
 import CoveyStorage
 import CoveySystem
 import CoveyTesting
+import CoveyVMM
 import Testing
 
 @testable import CoveyNode
@@ -82,8 +83,10 @@ struct Pair: Sendable {
     let id: MachineID
     let volume: VolumeID
 
+    /// - Parameter kvmKernels: The host kernels of two nodes with KVM; nil is emulation.
     static func with(
-        faults: FaultPoints = FaultPoints(), _ change: @escaping @Sendable (inout MachineSpec) -> Void = { _ in },
+        faults: FaultPoints = FaultPoints(), kvmKernels: (a: String, b: String)? = nil,
+        _ change: @escaping @Sendable (inout MachineSpec) -> Void = { _ in },
         _ body: @escaping @Sendable (Pair) async throws -> Void
     ) async throws {
         try await Rig.with { a in
@@ -92,8 +95,13 @@ struct Pair: Sendable {
                 try await a.repositories.nodes.register(.simulated(name, id: rig.node))
             }
             do {
-                try a.start(faults: faults, peers: DirectPeers(from: a.node, other: b))
-                try b.start(faults: faults, peers: DirectPeers(from: b.node, other: a))
+                for (rig, other, kernel) in [(a, b, kvmKernels?.a), (b, a, kvmKernels?.b)] {
+                    var settings = NodeSettings()
+                    settings.hostKernel = kernel
+                    try rig.start(
+                        faults: faults, settings: settings, drivers: kernel.map { _ in [SimulatedKVMDriver(rig)] },
+                        peers: DirectPeers(from: rig.node, other: other))
+                }
                 let made = try await a.repositories.volumes.create(
                     .standard, name: "data", spec: VolumeSpec(size: .mebibytes(1)), node: a.node, requestID: "data")
                 _ = try await a.wait(made.operation)

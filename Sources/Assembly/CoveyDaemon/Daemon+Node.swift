@@ -146,6 +146,7 @@ extension Daemon {
         var node = settings.node
         node.cpus = host.cpus
         node.memory = host.memory
+        node.hostKernel = host.release
         node.accelerator = settings.accelerator
         node.certificates = certificates
         return node

@@ -161,6 +161,8 @@ package struct NodeSettings: Hashable, Sendable {
     package var cpus: Int?
     /// The host's memory in all; nil where nobody knows.
     package var memory: ByteCount?
+    /// The host kernel's release, as `uname -r` prints it; nil if unknown.
+    package var hostKernel: String?
 
     /// Certificate authorities that machines trust beside their image's, each in PEM form.
     package var certificates: [String] = []

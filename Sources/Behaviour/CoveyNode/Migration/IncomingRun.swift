@@ -32,7 +32,7 @@ struct IncomingRun: Sendable {
     private var arrival: Arrival { Arrival(vm: vm, copies: copies, disks: disks, volumes: volumes) }
 
     /// Installs ``copy``, and launches a VMM that waits for the guest.
-    func launch(_ takeover: Takeovers.Takeover) async throws -> any MigratingVMM {
+    func launch(_ takeover: Takeovers.Takeover) async throws -> (any MigratingVMM, HostKernelChange?) {
         let (layout, id, generation) = (vm.layout, vm.id, takeover.run.generation)
         try await arrival.install(
             copy, MachineMove(of: takeover.machine, at: vm.clock.now(), hasCopy: true, run: generation))
@@ -60,19 +60,26 @@ struct IncomingRun: Sendable {
         }
         (record.runGeneration, record.tools, record.template) = (generation, layout.tools(id), nil)
         record.vmmVersion = vmm.handle.vmmVersion
+        let kernelChange = HostKernelChange(restoring: record, on: vm.settings.hostKernel)
+        kernelChange?.log(to: vm.logger)
+        record.hostKernel = vm.settings.hostKernel
         try await vm.pool.run { [record] in
             try record.write(to: layout.runRecord(id))
             try HandleFile.write(vmm.handle, to: layout.handle(id))
         }
-        return vmm
+        return (vmm, kernelChange)
     }
 
     /// What the VM's status says of the new VMM.
-    func describe(_ handle: MachineHandle, of machine: VirtualMachine) -> @Sendable (inout MachineStatus) -> Void {
+    func describe(
+        _ handle: MachineHandle, of machine: VirtualMachine, after kernelChange: HostKernelChange?
+    ) -> @Sendable (inout MachineStatus) -> Void {
         let isGuarded = machine.spec.isHighlyAvailable && heartbeat != nil
         return { [node = vm.node] status in
             (status.pid, status.bootID) = (handle.process.pid, node.bootID.isEmpty ? nil : node.bootID)
             if isGuarded { status.conditions.set(.guarded(since: node.clock.now())) }
+            status.conditions.clear(.hostKernelChanged)
+            if let kernelChange { status.conditions.set(kernelChange.condition(since: node.clock.now())) }
         }
     }
 

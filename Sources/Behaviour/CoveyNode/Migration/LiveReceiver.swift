@@ -28,8 +28,8 @@ final class LiveReceiver: Sendable {
         let manifest = try await stage()
         try await vm.pool.run { [copy = incoming.copy] in try copy.commit(manifest) }
         guard case .disks(let serials) = try await link.receive() else { throw LiveLink.unexpected }
-        let vmm = try await incoming.launch(takeover)
-        do { try await load(vmm, serials) } catch {
+        let (vmm, kernelChange) = try await incoming.launch(takeover)
+        do { try await load(vmm, serials, kernelChange) } catch {
             await vmm.detach()
             throw error
         }
@@ -39,10 +39,10 @@ final class LiveReceiver: Sendable {
         try await replaceJournals()
     }
 
-    private func load(_ vmm: any MigratingVMM, _ serials: [String]) async throws {
+    private func load(_ vmm: any MigratingVMM, _ serials: [String], _ kernelChange: HostKernelChange?) async throws {
         let (transfer, takeovers) = (try await vmm.beginReceiving(serials), incoming.takeovers)
         defer { for channel in transfer.channels { channel.shutdown() } }
-        let describe = incoming.describe(vmm.handle, of: takeover.machine)
+        let describe = incoming.describe(vmm.handle, of: takeover.machine, after: kernelChange)
         try vm.faults.reach("live.launched")
         try await link.send(.ready)
         try await alongside { [link] in

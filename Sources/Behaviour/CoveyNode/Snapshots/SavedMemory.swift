@@ -33,6 +33,7 @@ struct SavedMemory: Sendable {
             runGeneration: plan.runGeneration, spec: machine.spec, tools: plan.disks[1].path, driver: handle.driver,
             vmmVersion: handle.vmmVersion, accelerator: plan.accelerator, processor: processor)
         record.template = template
+        record.hostKernel = vm.settings.hostKernel
         // A restored store learns the devices of a newer run from here.
         record.shape = machine.status.shape
         if plan.accelerator == .kvm { record.hidesNesting = !plan.nestedVirtualization }

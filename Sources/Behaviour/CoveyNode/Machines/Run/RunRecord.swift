@@ -21,6 +21,8 @@ package struct RunRecord: Hashable, Codable, Sendable {
     package var accelerator: Accelerator
     /// The host's processor, where the guest sees it.
     package var processor: String?
+    /// The host kernel's release during the run; nil if an older Covey started it.
+    package var hostKernel: String?
     /// Whether the guest was denied nested virtualization; nil is no.
     package var hidesNesting: Bool?
     /// The volumes that the run had when its memory was kept, and what was plugged in where.

@@ -179,6 +179,7 @@ final class RunStarter {
             let stale = [
                 .guestReachable, .handle, .restartNeeded, ConditionType.volumeKept, ConditionType.shares, .idle,
                 ConditionType.outOfMemory, .healthy, ConditionType.separateLocks, ConditionType.shareEvents,
+                ConditionType.hostKernelChanged,
             ]
             for type in stale { status.conditions.clear(type) }
         }
@@ -225,8 +226,12 @@ final class RunStarter {
         _ machine: VirtualMachine, _ vmm: any RunningVMM, _ launch: Launch, _ prepared: StartPreparation.Prepared
     ) async throws {
         let (plan, laps, boots) = (launch.plan, launch.stopwatch.laps, launch.restored == nil)
+        let kernelChange = HostKernelChange(restoring: launch.restored?.record, on: vm.settings.hostKernel)
+        kernelChange?.log(to: vm.logger)
+        let warning = kernelChange?.condition(since: vm.clock.now())
         try await vm.store.markRunning(plan.runGeneration) { status in
             try status.move(to: .starting)
+            if let warning { status.conditions.set(warning) }
             status.pid = vmm.handle.process.pid
             status.driver = prepared.driver.name
             status.accel = plan.accelerator
