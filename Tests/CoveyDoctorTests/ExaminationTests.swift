@@ -63,6 +63,13 @@ private final class PaperHost {
         try write("/usr/bin/\(program)", "#!/bin/sh\necho '\(text)'\nexit \(code)\n", mode: 0o755)
     }
 
+    func addKVM(multihit: String = "Not affected") throws {
+        try write("/dev/kvm", "")
+        try write("/sys/module/kvm/parameters/nx_huge_pages", "N\n")
+        try write("/sys/module/kvm/parameters/min_timer_period_us", "200\n")
+        try write("/sys/devices/system/cpu/vulnerabilities/itlb_multihit", "\(multihit)\n")
+    }
+
     deinit {
         do { try removeTree(place) } catch { Issue.record("\(place) stays: \(error)") }
     }
@@ -109,6 +116,9 @@ private struct Case: CustomTestStringConvertible, Sendable {
                 try $0.write("/proc/meminfo", "MemTotal: 1000000 kB\nMemAvailable: 300000 kB\n")
             },
             Case("host.memory", .warning, "mount proc") { try $0.remove("/proc/meminfo") },
+            Case("host.swap", .warning, "swapoff") { try $0.write("/proc/swaps", "Filename\n/swapfile file 1 0 -2\n") },
+            Case("kvm.creation", .warning, "remount,favordynmods") { try $0.addKVM(multihit: "KVM: Vulnerable") },
+            Case("kvm.creation", .warning, "nx_huge_pages=never") { try $0.addKVM(multihit: "Not affected") },
             Case("host.cgroups", .warning, "cgroup2") {
                 try $0.write("/sys/fs/cgroup/cgroup.controllers", "cpu io memory\n")
             },
@@ -244,6 +254,39 @@ private struct Case: CustomTestStringConvertible, Sendable {
         let finding = try #require(host.findings.first { $0.check == "host.distribution" })
         #expect(String(finding.message.prefix { $0 != ";" }) == message)
         #expect((finding.state == .failure) == message.hasSuffix("too old"))
+    }
+
+    @Test(arguments: ["never", "favordynmods", "newer kernel"])
+    func `slow VM creation is not reported after a remedy`(_ remedy: String) throws {
+        let host = try PaperHost()
+        try host.addKVM()
+        let cgroups = "35 24 0:30 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw,nsdelegate,favordynmods\n"
+        switch remedy {
+        case "never": try host.write("/sys/module/kvm/parameters/nx_huge_pages", "never\n")
+        case "favordynmods": try host.write("/proc/self/mountinfo", PaperHost.mounts + cgroups)
+        default: host.view.release = "6.12.48+deb13-amd64"
+        }
+        #expect(host.findings.filter { $0.state != .pass } == [])
+    }
+
+    @Test func `timer threads and diff snapshots are noted only with KVM`() throws {
+        let host = try PaperHost()
+        try host.write("/usr/local/bin/firecracker", "", mode: 0o755)
+        #expect(host.findings.filter { $0.check.hasPrefix("kvm.") } == [])
+        try host.addKVM()
+        let notes = host.findings.filter { $0.check.hasPrefix("kvm.") && $0.state == .pass }
+        #expect(notes.map(\.check) == ["kvm.pit", "kvm.diff-snapshots"])
+        #expect(notes.first?.message.hasSuffix("kvm.min_timer_period_us is 200") == true)
+    }
+
+    @Test func `swap on zram or dm-crypt is not reported`() throws {
+        let host = try PaperHost()
+        let areas = ["zram0", "dm-0", "dm-1", "sda2"].map { "/dev/\($0)    partition\t1048572\t0\t-2\n" }
+        try host.write("/proc/swaps", "Filename\tType\tSize\tUsed\tPriority\n" + areas.joined())
+        try host.write("/sys/block/dm-0/dm/uuid", "CRYPT-PLAIN-swap\n")
+        try host.write("/sys/block/dm-1/dm/uuid", "LVM-abc\n")
+        let finding = try #require(host.findings.first { $0.check == "host.swap" })
+        #expect(finding.message.contains("swapped to /dev/dm-1, /dev/sda2 and"))
     }
 
     @Test func `what is not configured is not asked for`() throws {

@@ -18,8 +18,8 @@ package struct Examination: Sendable {
     /// What was found, one finding a requirement.
     package func findings() -> [Finding] {
         [
-            architecture, kernel, memory, controlGroups, descriptors, user,
-        ] + distribution + tools + programs + network + permissions + places
+            architecture, kernel, memory, swap, controlGroups, descriptors, user,
+        ] + distribution + kvm + tools + programs + network + permissions + places
     }
 
     /// What a start needs of its host and would miss late: room for a disk, files that can be read, taps.
@@ -52,9 +52,11 @@ package struct Examination: Sendable {
                 "host.architecture", .failure, "this host is \(host.machine)", remedy: "use an x86_64 host")
     }
 
+    /// The first two numbers of the host kernel's release.
+    var kernelSeries: [Int] { host.release.split { $0 == "." || $0 == "-" }.prefix(2).map { Int($0) ?? 0 } }
+
     private var kernel: Finding {
-        let parts = host.release.split { $0 == "." || $0 == "-" }.prefix(2).map { Int($0) ?? 0 }
-        guard parts.lexicographicallyPrecedes(Self.oldestKernel) else {
+        guard kernelSeries.lexicographicallyPrecedes(Self.oldestKernel) else {
             return Finding("host.kernel", .pass, "Linux \(host.release)")
         }
         return Finding(
