@@ -24,12 +24,12 @@ private struct SplitRepository {
             "linux-image-\(release)",
             depends: ["dracut | initramfs-tools"] + ["base", "binary", "modules"].map { "linux-\($0)-\(release)" })
         try await add("linux-binary-\(release)", files: [bootImage: try FakeKernel(release: release).bootImage(.zstd)])
-        try await add("linux-modules-\(release)", files: ["\(Self.tree)/kernel/placeholder": [1]])
+        try await add("linux-modules-\(release)", files: ["\(Self.tree)/kernel/unused": [1]])
         try await add(
             "linux-base-\(release)",
             files: [
                 "\(Self.tree)/modules.builtin": Array(builtIn.utf8),
-                "\(Self.tree)/modules.order": Array("kernel/placeholder\n".utf8),
+                "\(Self.tree)/modules.order": Array("kernel/unused\n".utf8),
             ])
         try writeFileAtomically("\(directory)/Packages", Array(index.utf8))
     }
