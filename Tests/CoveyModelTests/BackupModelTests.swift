@@ -115,7 +115,8 @@ import Testing
         machine.status.phase = .stopped
         machine.status.backup = BackupStatus()
         machine.status.backup?.scheduledAt = time(12)
-        machine.status.backup?.generation = machine.metadata.generation
+        let generation = machine.metadata.generation
+        machine.status.backup?.generation = generation
         #expect(machine.nextBackup(at: time(50)) == time(13))
         machine.status.backup?.afterRun = 1
         #expect(machine.nextBackup(at: time(50)) == nil && !machine.isBackupOverdue(at: time(50)))

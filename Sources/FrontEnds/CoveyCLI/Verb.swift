@@ -71,10 +71,12 @@ protocol ClientVerb: Verb {
 }
 
 extension ClientVerb where Outcome == Int32 {
+    @_semantics("optimize.sil.specialize.generic.never")
     func perform() async throws -> Int32 { try await global.connect { try await perform(with: $0) } }
 }
 
 extension ClientVerb where Outcome == Void {
+    @_semantics("optimize.sil.specialize.generic.never")
     func perform() async throws -> Int32 {
         try await global.connect { try await perform(with: $0) }
         return 0

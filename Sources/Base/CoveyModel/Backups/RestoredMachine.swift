@@ -1,6 +1,6 @@
 /// The request that creates the VM of a backup again. It lacks the image, kernel and volumes.
 package struct RestoredMachine: Sendable {
-    package var request: MachineRequest
+    @Boxed package var request: MachineRequest
     /// What differs from the original, for people.
     package private(set) var notes: [String] = []
 

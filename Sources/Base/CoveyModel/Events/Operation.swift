@@ -3,9 +3,9 @@ package struct Operation: Hashable, Codable, Sendable {
     /// Id, tenant; the name is the id.
     package var metadata: Metadata<Operation>
     /// What was asked.
-    package var spec: OperationSpec
+    @Boxed package var spec: OperationSpec
     /// How far it is.
-    package var status: OperationStatus
+    @Boxed package var status: OperationStatus
 
     /// Puts the parts together.
     package init(metadata: Metadata<Operation>, spec: OperationSpec, status: OperationStatus) {

@@ -9,9 +9,9 @@ package struct Image: Hashable, Codable, Sendable {
     /// Id, name, tenant, labels. The name is a reference as docker writes it.
     package var metadata: Metadata<Image>
     /// Where it came from and what it says.
-    package var spec: ImageSpec
+    @Boxed package var spec: ImageSpec
     /// What is on this node.
-    package var status: ImageStatus
+    @Boxed package var status: ImageStatus
 
     /// Puts the parts together.
     package init(metadata: Metadata<Image>, spec: ImageSpec, status: ImageStatus) {
@@ -196,7 +196,7 @@ package struct Kernel: Hashable, Codable, Sendable {
     /// Where it came from.
     package var spec: KernelSpec
     /// What is on this node.
-    package var status: KernelStatus
+    @Boxed package var status: KernelStatus
 
     /// Puts the parts together.
     package init(metadata: Metadata<Kernel>, spec: KernelSpec, status: KernelStatus) {

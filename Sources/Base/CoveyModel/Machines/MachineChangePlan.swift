@@ -46,7 +46,7 @@ package struct MachineChangePlan: Hashable, Sendable {
     /// The fields that differ, in the order in which people think of them.
     package private(set) var fields: [FieldChange] = []
 
-    private let status: MachineStatus
+    @Boxed private var status: MachineStatus
     private let live: Set<LiveChange>
     private let name: String
 

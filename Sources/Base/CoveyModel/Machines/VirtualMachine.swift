@@ -3,9 +3,9 @@ package struct VirtualMachine: Hashable, Codable, Sendable {
     /// Id, name, tenant, labels.
     package var metadata: Metadata<VirtualMachine>
     /// What is wanted.
-    package var spec: MachineSpec
+    @Boxed package var spec: MachineSpec
     /// What was seen.
-    package var status: MachineStatus
+    @Boxed package var status: MachineStatus
 
     /// Puts the parts together.
     package init(metadata: Metadata<VirtualMachine>, spec: MachineSpec, status: MachineStatus) {

@@ -96,7 +96,7 @@ package struct ServiceSpec: Hashable, Codable, Sendable {
 package struct ServiceVersion: Hashable, Codable, Sendable {
     package var number: Int
     /// The template of the replicas. A volume without an id is created for each of them.
-    package var machine: MachineSpec
+    @Boxed package var machine: MachineSpec
     /// Nil if the image was still being built. The template's image id pins it in either case.
     package var imageDigest: String?
 

@@ -37,7 +37,7 @@ package struct ServiceSettings: Hashable, Sendable {
 package struct ServiceChange: Hashable, Sendable {
     package var settings = ServiceSettings()
     /// Replaces the whole template, before the changes below.
-    package var template: MachineRequest?
+    @Boxed package var template: MachineRequest?
     package var image: String?
     /// The whole command, with its entrypoint.
     package var command: [String] = []
@@ -45,7 +45,7 @@ package struct ServiceChange: Hashable, Sendable {
     package var readyProbe: Probe?
     /// They replace the files at the same paths.
     package var files: [MachineFile] = []
-    package var machine = MachineChange()
+    @Boxed package var machine = MachineChange()
     /// Whether the replicas are replaced even if the template stays the same.
     package var force = false
 

@@ -16,7 +16,7 @@ package struct MachineSource: Hashable, Codable, Sendable {
 package struct MachineClone: Hashable, Sendable {
     /// What is wanted of it: stopped, with the source's image, size, program and policies; on the same networks, with
     /// addresses and MAC addresses of its own.
-    package var spec: MachineSpec
+    @Boxed package var spec: MachineSpec
     /// What it does not get of the source, a sentence each.
     package var left: [String]
 

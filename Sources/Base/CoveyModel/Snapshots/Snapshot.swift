@@ -25,7 +25,7 @@ package struct SnapshotSpec: Hashable, Codable, Sendable {
     /// The machine that it is of, which may be gone by now.
     package var machine: MachineSource
     /// What machines that begin with it are to be; its origin names the template.
-    package var content: MachineSpec
+    @Boxed package var content: MachineSpec
     /// The snapshot that the machine had begun with, or that was taken of it last; nil is none.
     package var parent: SnapshotID?
     /// Whether the machine had memory to be kept when it was asked for.

@@ -21,7 +21,7 @@ package struct TaskSpec: Hashable, Codable, Sendable {
     /// The command.
     package var program: Program
     /// The VM of each attempt. A child's has no files: it gets those of ``root``.
-    package var machine: MachineSpec
+    @Boxed package var machine: MachineSpec
     /// The snapshot that the VM is restored from.
     package var snapshot: SnapshotID?
     /// The pool that the VM is taken from, if that has one.

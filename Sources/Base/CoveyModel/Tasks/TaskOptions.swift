@@ -84,7 +84,7 @@ package struct TaskSchedule: Hashable, Codable, Sendable {
 /// A submission.
 package struct TaskRequest: Hashable, Sendable {
     /// The name, the labels, the command and the VM. Its image is empty with ``snapshot`` or ``pool``.
-    package var machine: MachineRequest
+    @Boxed package var machine: MachineRequest
     /// A snapshot's name or id.
     package var snapshot: String?
     /// A pool's name or id.

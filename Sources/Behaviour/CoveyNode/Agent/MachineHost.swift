@@ -173,7 +173,7 @@ package struct NodeSettings: Hashable, Sendable {
     /// How many boot templates are kept.
     package var bootTemplates = 0
     /// The VM whose boot template is built for each default kernel; nil builds templates only on demand.
-    package var defaultMachine: MachineSpec?
+    @Boxed package var defaultMachine: MachineSpec?
 
     /// The defaults.
     package init() {}

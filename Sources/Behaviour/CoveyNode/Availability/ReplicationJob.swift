@@ -230,7 +230,8 @@ extension VirtualMachine {
             return status.conditions.clear(.replicated)
         }
         // A volume that has been detached may return with other data.
-        status.replica?.volumes.removeAll { [attached = spec.volumeIDs] in !attached.contains($0) }
+        let attached = spec.volumeIDs
+        status.replica?.volumes.removeAll { !attached.contains($0) }
         if isClosed, replica?.afterRun != status.runGeneration { status.replica?.outdated = true }
         var (state, reason, message) = (Condition.State.no, "", "")
         if let error {

@@ -14,7 +14,7 @@ struct DataNote: Hashable, Codable, Sendable {
     /// The node that a VM was last seen on.
     var owner: NodeID?
     /// What a VM that is recovered from the disk is like.
-    var machine: MachineSpec?
+    @Boxed var machine: MachineSpec?
     /// A VM's volumes, and the generation of the first spec that was seen with them.
     var mounts: [VolumeMount] = []
     var mountsSince: Int64 = 0

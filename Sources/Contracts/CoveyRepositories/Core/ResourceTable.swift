@@ -4,7 +4,7 @@ internal import Glibc
 /// A resource as it was read, with what is needed to write it.
 struct Loaded<Resource: StoredResource>: Sendable {
     var record: SpecRecord<Resource>
-    var status: Resource.Status
+    @Boxed var status: Resource.Status
     var specEntry: StoreEntry
     var statusEntry: StoreEntry
 

@@ -12,7 +12,7 @@ package struct SpecRecord<Subject: StoredResource>: Codable, Sendable {
     var node: NodeID?
     /// The machine's uid slot on its node.
     var uidSlot: Int?
-    var spec: Subject.Spec
+    @Boxed var spec: Subject.Spec
 
     /// The metadata with the revision that the record was read at.
     func metadata(_ revision: Revision) -> Metadata<Subject> {

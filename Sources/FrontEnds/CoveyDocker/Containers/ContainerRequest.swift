@@ -7,7 +7,7 @@ struct ContainerRequest {
     let body: Fields
     let host: Fields
     let image: ImageConfiguration
-    var vm: MachineRequest
+    @Boxed var vm: MachineRequest
     var warnings: [String]
     var steps = RunSteps(createsVolumes: true)
     /// The containers whose namespaces it joins.

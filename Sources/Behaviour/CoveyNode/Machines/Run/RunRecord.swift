@@ -10,7 +10,7 @@ package struct RunRecord: Hashable, Codable, Sendable {
     /// The run.
     package var runGeneration: Int64
     /// What was wanted of the machine then, without what only its first boot needs.
-    package var spec: MachineSpec
+    @Boxed package var spec: MachineSpec
     /// The tools disk that the guest has mounted.
     package var tools: String
     /// The driver.
@@ -46,9 +46,10 @@ package struct RunRecord: Hashable, Codable, Sendable {
         accelerator: Accelerator, processor: String?
     ) {
         self.runGeneration = runGeneration
-        self.spec = spec
-        self.spec.files = []
-        self.spec.environment = [:]
+        var recorded = spec
+        recorded.files = []
+        recorded.environment = [:]
+        self.spec = recorded
         self.tools = tools
         self.driver = driver
         self.vmmVersion = vmmVersion

@@ -13,6 +13,7 @@ protocol MachineVerb: Verb {
 }
 
 extension MachineVerb {
+    @_semantics("optimize.sil.specialize.generic.never")
     func perform() async throws -> Int32 {
         try await global.connect { client in
             try await forEach(vms) { name in

@@ -4,7 +4,7 @@ internal import CoveyModel
 /// What `covey run` does, apart from how its command line was read.
 struct MachineRun: Action {
     /// Without its program and files. With ``pool`` its image is empty.
-    var request: MachineRequest
+    @Boxed var request: MachineRequest
     var process: CommandOptions
     var global: GlobalOptions
     var command: [String]
