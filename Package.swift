@@ -1,37 +1,40 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
+// Warnings are not errors here, because a newer compiler has new ones. `./test` fails on those that the build records.
 let strict: [SwiftSetting] = [
     .swiftLanguageMode(.v6),
     .enableUpcomingFeature("ExistentialAny"),
     .enableUpcomingFeature("InternalImportsByDefault"),
     .enableUpcomingFeature("MemberImportVisibility"),
-    .treatAllWarnings(as: .error),
     .unsafeFlags(["-no-emit-module-separately-wmo"], .when(configuration: .release)),
-    .treatWarning("DeprecatedDeclaration", as: .warning),
 ]
+let testable: [SwiftSetting] = [.unsafeFlags(["-enable-testing"])]
+// The frontend takes the last of its options, so these two override the build's level.
+let optimised: [SwiftSetting] = [.unsafeFlags(["-Xfrontend", "-O"], .when(configuration: .release))]
+let unoptimised: [SwiftSetting] = [.unsafeFlags(["-Xfrontend", "-Onone"])]
 
 // COVEY_COVERAGE instruments our own targets only.
 let measuresCoverage = Context.environment["COVEY_COVERAGE"] != nil
 let common = strict + (measuresCoverage ? [.unsafeFlags(["-profile-generate", "-profile-coverage-mapping"])] : [])
-let writesProfile: [LinkerSetting] = measuresCoverage ? [.unsafeFlags(["-profile-generate"])] : []
 let counters: [Target.Dependency] = measuresCoverage ? ["CCounters"] : []
-let sendsCounters =
-    measuresCoverage
-    ? writesProfile + [.unsafeFlags(["-Xlinker", "--wrap=epoll_wait", "-Xlinker", "--wrap=reboot"])] : []
+let sendsCounters = measuresCoverage ? ["-Xlinker", "--wrap=epoll_wait", "-Xlinker", "--wrap=reboot"] : []
 
-// What nothing reaches is left out, and what is the same is there once: a guest's agent is in every initramfs.
-let staticExecutable: [LinkerSetting] = [
-    .unsafeFlags(["-static-executable", "-Xlinker", "--gc-sections", "-Xlinker", "--icf=safe"])
-]
+// lld comes with Swift. Debian 13 has no gold, and GNU ld cannot fold identical functions.
+func linking(_ flags: [String] = []) -> [LinkerSetting] {
+    [.unsafeFlags(["-use-ld=lld"] + flags + (measuresCoverage ? ["-profile-generate"] : []))]
+}
 
-// Less work for the loader. A static standard library would have every symbol exported, and each start would look them up.
-// Unpacked, the relocations are 5 MB that every process reads and keeps; gold cannot pack them.
-let startsQuickly: [LinkerSetting] = [
-    .unsafeFlags([
-        "-Xlinker", "--no-export-dynamic", "-use-ld=lld", "-Xlinker", "-z", "-Xlinker", "pack-relative-relocs",
-    ])
-]
+// Without unused and duplicate functions, because the guest agent is in every initramfs.
+let staticExecutable = ["-static-executable", "-Xlinker", "--gc-sections", "-Xlinker", "--icf=safe"]
+
+// Less work for the loader, which would otherwise look up every symbol, and read and keep 5 MB of relocations.
+let startsQuickly = ["-Xlinker", "--no-export-dynamic", "-Xlinker", "-z", "-Xlinker", "pack-relative-relocs"]
+
+// Objects are compiled for the shared runtime, which the tests need. So they do not name the parts of the static one.
+let runtimeParts = "CoreFoundation _FoundationICU _FoundationCShims _FoundationCollections swiftSynchronization"
+let staticRuntime = ["-static-stdlib"] + runtimeParts.split(separator: " ").map { "-l\($0)" }
+let shipped = startsQuickly + (Context.environment["COVEY_STATIC_RUNTIME"] == nil ? [] : staticRuntime)
 
 let asyncHTTPClient = Target.Dependency.product(name: "AsyncHTTPClient", package: "async-http-client")
 let asyncAlgorithms = Target.Dependency.product(name: "AsyncAlgorithms", package: "swift-async-algorithms")
@@ -67,31 +70,31 @@ let hummingbird = Target.Dependency.product(name: "HummingbirdCore", package: "h
 let hummingbirdTLS = Target.Dependency.product(name: "HummingbirdTLS", package: "hummingbird")
 let yams = Target.Dependency.product(name: "Yams", package: "Yams")
 
-// The guest agent runs under emulation in the tests, so scripts/build does not turn optimisation off for these.
+// The guest agent may run under emulation, so every script's build optimises these for speed.
 let guestModules = ["CoveyValues", "CoveySystem", "CoveyArchive", "CoveyGuestProtocol", "CoveyGuest"]
-let optimised: [SwiftSetting] = [.unsafeFlags(["-Xfrontend", "-O"], .when(configuration: .release))]
 
 func module(_ name: String, _ dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
     .target(
         name: name, dependencies: dependencies, exclude: exclude,
-        swiftSettings: common + (guestModules.contains(name) ? optimised : []))
+        swiftSettings: common + testable + (guestModules.contains(name) ? optimised : []))
 }
 
-func tests(
-    _ name: String, _ dependencies: [Target.Dependency], exclude: [String] = [], resources: [Resource] = []
+func program(
+    _ name: String, _ dependencies: [Target.Dependency], link: [String] = [], settings: [SwiftSetting] = []
 ) -> Target {
+    .executableTarget(
+        name: name, dependencies: dependencies, swiftSettings: common + settings, linkerSettings: linking(link))
+}
+
+func tests(_ name: String, _ dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
     .testTarget(
-        name: name, dependencies: dependencies, exclude: exclude, resources: resources, swiftSettings: strict,
-        // Every change links the test bundle again, for which gold takes a minute.
-        linkerSettings: [.unsafeFlags(["-use-ld=lld"]), .linkedLibrary("archive")] + writesProfile)
+        name: name, dependencies: dependencies, exclude: exclude, swiftSettings: strict + unoptimised,
+        linkerSettings: linking() + [.linkedLibrary("archive")])
 }
 
 // Arrows point down only; scripts/check-direction refuses any other edge.
 let base: [Target] = [
-    .target(
-        name: "CCovey",
-        cSettings: [.define("_GNU_SOURCE"), .enableWarning("all"), .treatAllWarnings(as: .error)]
-    ),
+    .target(name: "CCovey", cSettings: [.define("_GNU_SOURCE"), .enableWarning("all")]),
     .target(name: "CArchive", linkerSettings: [.linkedLibrary("z")]),
     .target(name: "CDescriptors"),
     // What every program needs, down to the smallest: sizes, times, addresses, ids, errors.
@@ -257,33 +260,24 @@ let commit =
 
 let executables: [Target] = [
     .target(name: "CBuild", cSettings: [.define("COVEY_COMMIT", to: "\"\(commit)\"")]),
-    .executableTarget(
-        name: "covey",
-        dependencies: [
+    program(
+        "covey",
+        [
             "CoveyCluster", "CBuild", "CConsole", "CoveyCLI", "CoveyClient", "CoveyConfiguration", "CoveyDaemon",
-            "CoveyDoctor", "CoveyModel", "CoveyProxy",
-            "CoveyDocker", "CoveyE2B", "CoveyNode", "CoveyRegistry", "CoveySystem",
-            argumentParser, logging,
-        ],
-        swiftSettings: common, linkerSettings: startsQuickly + writesProfile),
-    .executableTarget(
-        name: "covey-guard", dependencies: ["CoveyGuard"] + counters, swiftSettings: common,
-        linkerSettings: staticExecutable + sendsCounters),
-    .executableTarget(
-        name: "covey-guest", dependencies: ["CoveyGuest"] + counters, swiftSettings: common,
-        linkerSettings: staticExecutable + sendsCounters),
+            "CoveyDoctor", "CoveyModel", "CoveyProxy", "CoveyDocker", "CoveyE2B", "CoveyNode", "CoveyRegistry",
+            "CoveySystem", argumentParser, logging,
+        ], link: shipped),
+    program("covey-guard", ["CoveyGuard"] + counters, link: staticExecutable + sendsCounters),
+    program("covey-guest", ["CoveyGuest"] + counters, link: staticExecutable + sendsCounters),
     // The conformance suite of root disks as a program, for machines whose kernel has what the host's lacks.
-    .executableTarget(
-        name: "covey-disk-check",
-        dependencies: ["CoveyDiskConformance", "CoveyRootDisks", "CoveyModel", "CoveySystem"],
-        swiftSettings: common, linkerSettings: staticExecutable),
+    program(
+        "covey-disk-check", ["CoveyDiskConformance", "CoveyRootDisks", "CoveyModel", "CoveySystem"],
+        link: staticExecutable, settings: unoptimised),
     // The conformance suite of drivers as a program, for a nested VM that has KVM.
-    .executableTarget(
-        name: "covey-driver-check",
-        dependencies: [
-            "CoveyFirecracker", "CoveyGuardClient", "CoveyTesting", "CoveyVMM", "CoveyModel", "CoveySystem",
-        ],
-        swiftSettings: common, linkerSettings: writesProfile),
+    program(
+        "covey-driver-check",
+        ["CoveyFirecracker", "CoveyGuardClient", "CoveyTesting", "CoveyVMM", "CoveyModel", "CoveySystem"],
+        settings: unoptimised),
 ]
 
 let testing: [Target] = [
@@ -418,7 +412,7 @@ let benchmarks: [Target] = [
             "CoveyRepositories", "CoveyControl", "CoveyScheduler", "CoveyHostNetwork",
             "CoveyTesting", "CoveyAPI", "CoveyModel", "CoveySystem", grpcCore, grpcPosix, logging, protobuf,
             grpcProtobuf, asyncHTTPClient, nioCore, nioHTTP1, nioSSL,
-        ], path: "Benchmarks/covey-bench", swiftSettings: common)
+        ], path: "Benchmarks/covey-bench", swiftSettings: common, linkerSettings: linking())
 ]
 
 // Programs that tests run. They are no dependencies: a test that depends on a static program is linked statically too.
@@ -436,6 +430,12 @@ for (layer, members) in layers { for target in members { target.path = "Sources/
 var targets = layers.flatMap(\.value) + suites + benchmarks
 if measuresCoverage {
     targets.append(.target(name: "CCounters", path: "Tests/CCounters", cSettings: [.define("_GNU_SOURCE")]))
+}
+
+// scripts/check-toolchain builds these instead, to try the shipped programs' flags.
+if Context.environment["COVEY_PROBE"] != nil {
+    let library = Target.target(name: "CProbe", linkerSettings: [.linkedLibrary("sqlite3"), .linkedLibrary("z")])
+    targets = [library, program("probe", ["CProbe"], link: shipped), program("agent", [], link: staticExecutable)]
 }
 
 // COVEY_ONLY=A,B builds the named targets and what they stand on: most of the code builds in seconds
@@ -461,36 +461,27 @@ let usesPackages =
     }
 let programs = ["covey", "covey-guard", "covey-guest"].filter { name in targets.contains { $0.name == name } }
 
+// The tested version of every package on GitHub, including those that only other packages use.
+let pins: KeyValuePairs<String, Version> = [
+    "apple/swift-algorithms": "1.2.1", "apple/swift-argument-parser": "1.8.2", "apple/swift-asn1": "1.7.4",
+    "apple/swift-async-algorithms": "1.1.4", "apple/swift-atomics": "1.3.0", "apple/swift-certificates": "1.21.1",
+    "apple/swift-collections": "1.6.0", "apple/swift-configuration": "1.4.0", "apple/swift-crypto": "4.5.2",
+    "apple/swift-distributed-tracing": "1.7.3", "apple/swift-http-structured-headers": "1.7.0",
+    "apple/swift-http-types": "1.8.0", "apple/swift-log": "1.16.2", "apple/swift-metrics": "2.13.0",
+    "apple/swift-nio": "2.101.2", "apple/swift-nio-extras": "1.35.2", "apple/swift-nio-http2": "1.46.0",
+    "apple/swift-nio-ssl": "2.37.6", "apple/swift-nio-transport-services": "1.28.0", "apple/swift-numerics": "1.1.1",
+    "apple/swift-protobuf": "1.39.0", "apple/swift-service-context": "1.5.1", "apple/swift-system": "1.8.1",
+    "groue/GRDB.swift": "7.10.0", "grpc/grpc-swift-2": "2.4.3", "grpc/grpc-swift-nio-transport": "2.9.2",
+    "grpc/grpc-swift-protobuf": "2.4.1", "hummingbird-project/hummingbird": "2.28.1", "jpsim/Yams": "6.2.2",
+    "swift-server/async-http-client": "1.37.0", "swift-server/swift-service-lifecycle": "2.13.0",
+    "swiftlang/swift-subprocess": "1.0.2", "vapor/jwt-kit": "5.7.1",
+]
+let withoutTraits = ["hummingbird", "swift-configuration", "swift-protobuf", "swift-subprocess"]
+let packages: [Package.Dependency] = pins.map { name, version in
+    let isBare = withoutTraits.contains { name.hasSuffix("/\($0)") }
+    return .package(url: "https://github.com/\(name)", exact: version, traits: isBare ? [] : [.defaults])
+}
+
 let package = Package(
-    name: "covey",
-    products: programs.map { .executable(name: $0, targets: [$0]) },
-    dependencies: !usesPackages
-        ? []
-        : [
-            .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
-            .package(url: "https://github.com/apple/swift-asn1", from: "1.3.0"),
-            .package(url: "https://github.com/apple/swift-async-algorithms", from: "1.1.4"),
-            .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
-            .package(url: "https://github.com/apple/swift-configuration", from: "1.4.0", traits: []),
-            .package(url: "https://github.com/apple/swift-crypto", from: "4.5.2"),
-            .package(url: "https://github.com/apple/swift-distributed-tracing", from: "1.7.3"),
-            .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
-            .package(url: "https://github.com/apple/swift-metrics", from: "2.13.0"),
-            .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
-            .package(url: "https://github.com/apple/swift-nio-extras", from: "1.35.2"),
-            .package(url: "https://github.com/apple/swift-nio-http2", from: "1.46.0"),
-            .package(url: "https://github.com/apple/swift-protobuf", from: "1.39.0", traits: []),
-            .package(url: "https://github.com/swift-server/async-http-client", from: "1.37.0"),
-            .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.30.0"),
-            .package(url: "https://github.com/groue/GRDB.swift", from: "7.10.0"),
-            .package(url: "https://github.com/grpc/grpc-swift-2", from: "2.4.3"),
-            .package(url: "https://github.com/grpc/grpc-swift-nio-transport", from: "2.9.2"),
-            .package(url: "https://github.com/grpc/grpc-swift-protobuf", from: "2.4.1"),
-            .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: []),
-            .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
-            .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
-            .package(url: "https://github.com/swiftlang/swift-subprocess", from: "1.0.2", traits: []),
-            .package(url: "https://github.com/vapor/jwt-kit", from: "5.7.1"),
-        ],
-    targets: targets
-)
+    name: "covey", products: programs.map { .executable(name: $0, targets: [$0]) },
+    dependencies: usesPackages ? packages : [], targets: targets, cxxLanguageStandard: .cxx17)

@@ -20,6 +20,8 @@ lock_cache() {
     exit 1
 }
 
+describe_toolchain() { swift --version 2>&1; command -v swift; cat /etc/os-release; }
+
 # Copies the checkout's sources to the cache, and changes to that directory. Build products depend on the paths and
 # modification times of their sources, so only files whose content differs are written.
 enter_build_directory() {
@@ -31,24 +33,23 @@ enter_build_directory() {
     export COVEY_COMMIT=${COVEY_COMMIT:-} COVEY_KEEP_PACKAGES=1
     lock_cache package
     # SwiftPM notices changed flags and dependencies itself.
-    toolchain=$(swift --version 2>&1; command -v swift; cat /etc/os-release)
+    toolchain=$(describe_toolchain)
     [ "$(cat "$directory/.toolchain" 2>/dev/null)" = "$toolchain" ] || rm -rf "$directory"/.build*
     rsync --recursive --links --checksum --delete --relative Package.swift Sources Tests Benchmarks/covey-bench "$directory/"
     cd "$directory" || exit
     echo "$toolchain" >.toolchain
 }
 
-# Runs `swift build`, with the checkout's paths in its diagnostics.
+# Runs `swift build` under scripts/watch-build.
+#
+#   swift_build SCRATCH_DIRECTORY ARGUMENT…
 swift_build() {
-    local line name environment=(-u LLVM_PROFILE_FILE -u SWIFT_DETERMINISTIC_HASHING)
+    local name environment=(-u LLVM_PROFILE_FILE -u SWIFT_DETERMINISTIC_HASHING)
     # SwiftPM compiles every package's manifest again if any variable has changed, such as the seed of a test run.
     for name in "${!COVEY_@}"; do
-        case $name in COVEY_COMMIT | COVEY_COVERAGE | COVEY_KEEP_PACKAGES | COVEY_ONLY) ;; *) environment+=(-u "$name") ;; esac
+        case ${name#COVEY_} in COMMIT | COVERAGE | KEEP_PACKAGES | ONLY | STATIC_RUNTIME) ;; *) environment+=(-u "$name") ;; esac
     done
-    env "${environment[@]}" swift build "$@" 2>&1 | while IFS= read -r line; do
-        case $line in "$PWD"/[A-Z]*) line=$checkout${line#"$PWD"} ;; esac
-        printf '%s\n' "$line"
-    done
+    "$checkout/scripts/watch-build" "$checkout" "$1" env "${environment[@]}" swift build "${@:2}"
 }
 
 # Copies the PROGRAMS that were built from DIRECTORY to the same directory of the checkout, where no other checkout's
@@ -58,6 +59,12 @@ copy_programs() {
     shift
     mkdir -p "$checkout/$directory"
     (cd "$directory" && rsync --perms --times --ignore-missing-args "$@" "$checkout/$directory/")
+}
+
+# The same for the tests and all that they run.
+copy_tests() {
+    [ ! -e "$1/covey-guest" ] || "$checkout/scripts/strip-guest" "$PWD/$1"
+    copy_programs "$1" covey covey-{guard,guest,guest.stripped,disk-check,driver-check,bench} coveyPackageTests.xctest
 }
 
 # Links .build/NAME to a Python environment with the REQUIREMENTS.

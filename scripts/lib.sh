@@ -1,8 +1,12 @@
 # What quickstart and test share. Sourced, not run.
 
 . "$(dirname "${BASH_SOURCE[0]}")/cache.sh"
+. "$(dirname "${BASH_SOURCE[0]}")/toolchain.sh"
 
-build_packages=(git pkg-config g++ libc6-dev libsqlite3-dev libarchive-dev zlib1g-dev binutils rsync)
+tested_swift=6.3
+# Swift itself needs the second line. curl and libxml2-utils bring libraries whose package names differ between releases.
+build_packages=(git pkg-config g++ libc6-dev libsqlite3-dev libarchive-dev zlib1g-dev binutils rsync python3
+    libncurses6 libuuid1 curl libxml2-utils ca-certificates tzdata)
 run_packages=(qemu-system-x86 qemu-system-common qemu-utils e2fsprogs busybox-static mmdebstrap kmod libsqlite3-0 nftables
     debian-archive-keyring ca-certificates etcd-server restic libjs-xterm node-xterm libnss-myhostname)
 test_packages=(tmux protobuf-compiler libprotobuf-dev python3 jq xz-utils zstd gzip lz4 procps util-linux xfsprogs
@@ -46,35 +50,55 @@ need_supported_host() {
     esac
 }
 
-# Goes on as root, through sudo where it has to; from the clone's folder. sudo may have a PATH of its own.
+# Continues as root, through sudo if necessary. The current directory is the checkout.
 need_root() {
+    # An ordinary user's PATH lacks these, and dpkg and the daemon need them.
+    local directory name kept=()
+    for directory in /usr/local/sbin /usr/sbin /sbin; do
+        case :$PATH: in *:$directory:*) ;; *) PATH+=:$directory ;; esac
+    done
     [ "$(id -u)" = 0 ] && return
     command -v sudo >/dev/null || fail "this needs root" "run it as root, or install sudo"
-    local name kept=("PATH=$PATH")
-    for name in COVEY_HOST COVEY_ROOT COVEY_BUILD COVEY_CACHE COVEY_SEED COVEY_VMM_APIS SWIFTLY_HOME_DIR SWIFTLY_BIN_DIR; do
-        if [ -n "${!name:-}" ]; then kept+=("$name=${!name}"); fi
+    # Values may hold passwords, so only names go into the arguments, which sudo logs. sudo-rs needs the list.
+    for name in "${!COVEY_@}" "${!SWIFTLY_@}" "${!PIP_@}" "${proxy_variables[@]}"; do
+        if [ -n "${!name:-}" ]; then kept+=("$name"); fi
     done
-    # A proxy URL may hold a password, so it stays out of the arguments, which sudo logs.
-    local options=()
-    for name in "${proxy_variables[@]}"; do
-        if [ -n "${!name:-}" ]; then options=(--preserve-env --set-home); fi
-    done
-    exec sudo "${options[@]}" env "${kept[@]}" "$PWD/$(basename "$0")" "$@"
+    local IFS=,
+    exec sudo --set-home ${kept[0]:+"--preserve-env=${kept[*]}"} env "PATH=$PATH" "$PWD/$(basename "$0")" "$@"
 }
 
-need_swift() {
-    if ! command -v swift >/dev/null; then
-        for folder in /opt/swift/usr/bin /usr/share/swift/usr/bin /usr/local/swift/usr/bin; do
-            [ -x "$folder/swift" ] && PATH="$folder:$PATH" && break
-        done
-    fi
-    command -v swift >/dev/null || fail "Swift is not installed" "install Swift 6.3 from https://swift.org/install/linux"
-    local version
-    version=$(swift --version 2>/dev/null | sed -n 's/.*Swift version \([0-9]*\.[0-9]*\).*/\1/p' | head -n 1)
-    case $version in
-    6.[3-9] | 6.[1-9][0-9] | [7-9].*) ;;
-    *) fail "Swift ${version:-of unknown version} is too old" "install Swift 6.3 from https://swift.org/install/linux" ;;
-    esac
+# Gives what root has built in the checkout to the user who called sudo.
+return_build_products() {
+    [ -n "${SUDO_UID:-}" ] && [ "$(stat -c %u .)" = "$SUDO_UID" ] || return 0
+    find . -name .git -prune -o \( -name '.build*' -o -name __pycache__ \) -prune -exec chown -hR "$SUDO_UID:${SUDO_GID:-0}" {} +
+}
+
+# Prints a FIELD of df for a DIRECTORY that need not exist yet. Sizes are in MiB.
+file_system() {
+    local existing=$2
+    while [ ! -e "$existing" ]; do existing=$(dirname "$existing"); done
+    df -m --output="$1" "$existing" | tail -n 1 | tr -d ' '
+}
+
+#   need_space DIRECTORY MIB PURPOSE ALTERNATIVE
+need_space() {
+    local free
+    free=$(file_system avail "$1")
+    [ "$free" -ge "$2" ] || fail "$3 needs $2 MiB in $1, and $free MiB are free" "free some space, or $4"
+}
+
+# Prints the MiB that the dependencies' sources and the objects of the programs and tests will still take.
+space_to_build() {
+    local used total=3000
+    used=$(du -sm "$cache/package" 2>/dev/null | cut -f 1) || true
+    echo $((${used:-0} < total ? total - ${used:-0} : 0))
+}
+
+# Installs what a build needs, and fails within a minute if this host cannot finish one.
+need_toolchain() {
+    need_packages "${build_packages[@]}"
+    need_swift "$tested_swift"
+    scripts/check-toolchain
 }
 
 # Installs Debian packages that are missing.
@@ -162,29 +186,6 @@ need_web_tools() {
         rm nginx_*.deb) || fail "nginx could not be downloaded" "apt-get update"
 }
 
-# Passes a build's output on, and adds its latest step every 30 seconds, also while one step takes minutes.
-build_progress() {
-    local line rest="" step="resolving dependencies" start=$SECONDS shown=$SECONDS
-    while true; do
-        if IFS= read -r -t 5 line; then
-            line=$rest$line rest=""
-            case $line in "["[0-9]*) step=$line ;; esac
-            printf '%s\n' "$line"
-        elif [ $? -gt 128 ]; then
-            rest+=$line
-        else
-            return 0
-        fi
-        if [ $((SECONDS - shown)) -ge 30 ]; then
-            shown=$SECONDS
-            printf '    %d:%02d %.70s\n' $(((shown - start) / 60)) $(((shown - start) % 60)) "$step"
-        fi
-    done
-}
-
-# A build's output without its thousand steps: progress, errors, and how it ended.
-build_log() { build_progress | grep --line-buffered -vE 'in statically linked applications requires|is dangerous, better use|^Another instance of SwiftPM|^\[[0-9]+/[0-9]+\]|which are unhandled; explicitly declare|^    /.*/checkouts/|^(Fetching|Fetched|Computing|Computed|Creating|Working|Resolved)' || true; }
-
 # Sets $build from COVEY_BUILD.
 choose_build() {
     build=${COVEY_BUILD:-release}
@@ -201,10 +202,9 @@ build_programs() {
     local build=$1 target=$2 folder=.build/$1 program
     case $build in test) folder=.build-test/release ;; /*) folder=$build ;; esac
     if [ "$build" = release ]; then
-        say "build (about 25 minutes on 2 cores the first time)"
-        scripts/build-release 2>&1 | build_log ||
-            fail "the build failed" "the lines above say why; about 4 GB of memory and disk are needed"
-        if [ -n "${SUDO_UID:-}" ]; then chown -R "$SUDO_UID:${SUDO_GID:-0}" .build; fi
+        say "build"
+        scripts/build-release || fail "the build failed" "the lines above say why; the next run continues from there"
+        return_build_products
     fi
     for program in covey covey-guard covey-guest; do
         [ -x "$folder/$program" ] || fail "$folder/$program does not exist" "swift build, or unset COVEY_BUILD"

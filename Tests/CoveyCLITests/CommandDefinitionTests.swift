@@ -1,16 +1,63 @@
+import ArgumentParser
+import FoundationEssentials
 import Testing
 
-@testable import ArgumentParser
 @testable import CoveyCLI
 
 @Suite(.timeLimit(.minutes(10))) struct CommandDefinitionTests {
-    @Test("every command passes the validation that ArgumentParser runs only in debug builds")
-    func validation() {
-        var pending: [any ParsableCommand.Type] = [RootCommand.self]
-        while let command = pending.popLast() {
-            #expect(throws: Never.self, "\(command)") { try command._validate(parent: nil) }
-            pending += command.configuration.subcommands
+    /// Part of what `--experimental-dump-help` prints.
+    private struct Definition: Decodable {
+        struct Argument: Decodable {
+            var kind: String
+            var isRepeating: Bool
+            var parsingStrategy: String
+            var names: [[String: String]]?
+            var defaultValue: String?
+
+            var longNames: [String] { (names ?? []).filter { $0["kind"] == "long" }.compactMap { $0["name"] } }
         }
+
+        var commandName: String
+        var arguments: [Argument]?
+        var subcommands: [Definition]?
+
+        init(of command: any ParsableCommand.Type) throws {
+            struct Dump: Decodable { var command: Definition }
+            self = try JSONDecoder().decode(Dump.self, from: Data(command._dumpHelp().utf8)).command
+        }
+
+        var all: [Definition] { [self] + (subcommands ?? []).flatMap(\.all) }
+
+        var faults: [String] {
+            let arguments = arguments ?? []
+            let names = arguments.flatMap { $0.names ?? [] }
+            var faults = Set(names).filter { name in names.count { $0 == name } > 1 }.map {
+                "two of \($0["name"] ?? "")"
+            }
+            let positionals = arguments.filter { $0.kind == "positional" && $0.parsingStrategy != "postTerminator" }
+            if positionals.dropLast().contains(where: \.isRepeating) { faults.append("an argument follows a list") }
+            for flag in arguments where flag.kind == "flag" && flag.defaultValue == "true" {
+                let inversions = flag.longNames.map { "no-\($0)" }
+                if !arguments.flatMap(\.longNames).contains(where: inversions.contains) { faults.append("always true") }
+            }
+            return faults
+        }
+    }
+
+    private struct Faulty: ParsableCommand {
+        @Flag(name: .shortAndLong) var quick = true
+        @Flag(name: .shortAndLong) var quiet = false
+        @Argument var sources: [String]
+        @Argument var target: String
+    }
+
+    // ArgumentParser checks the same, but only in debug builds.
+    @Test("no command has a name twice, an argument after a list, or a flag that is always true")
+    func validation() throws {
+        #expect(try Definition(of: Faulty.self).faults == ["two of q", "an argument follows a list", "always true"])
+        let commands = try Definition(of: RootCommand.self).all
+        #expect(commands.count > 100)
+        for command in commands { #expect(command.faults == [], "\(command.commandName)") }
     }
 
     @Test("long help screens are grouped by topic")

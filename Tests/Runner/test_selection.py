@@ -14,6 +14,13 @@ class SelectionTests(Checkout):
         self.assertEqual(self.selected("Sources/Node/Agent.swift"), {"AgentTests", "RunTests"})
         self.assertEqual(self.selected("Sources/Docker/Route.swift"), {"DockerTests", "LongDockerTests"})
 
+    def test_the_two_tiers_share_out_the_gate(self):
+        tour = "CoveyMachineTests.ManualTests/tour()"
+        gate = [*catalog.in_gate(self.tests), tour]
+        first, second = catalog.tiers(gate)
+        self.assertEqual({catalog.suite_of(test) for test in first}, {"SizeTests", "AgentTests", "ManualTests"})
+        self.assertEqual(sorted(first + second), sorted(gate))
+
     def test_the_longest_prefix_counts(self):
         self.assertEqual(self.selected("Sources/Node/Forks/Job.swift"), {"AgentTests", "ForkTests"})
 

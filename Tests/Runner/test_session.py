@@ -32,7 +32,7 @@ class SessionTests(Checkout):
     def session(self, repeat=None, minutes=None):
         session = Session(argparse.Namespace(jobs=1, repeat=repeat, minutes=minutes), Path())
         session.prepare.step = self.step
-        session.prepare.build = lambda tests, programs: self.step("build")
+        session.prepare.build = lambda jobs, programs: self.step("build")
         session.prepare.install = lambda tests: None
         return session
 

@@ -1,5 +1,8 @@
 """The record of the soak's passes."""
 
+import os
+from unittest import mock
+
 from gate import catalog, soak
 from gate.soak import Pass
 from support import Checkout
@@ -56,6 +59,17 @@ class SoakTests(Checkout):
         passes = {"docker": at(self.first, soak.MOST_SECONDS + 1), "fork": at(self.first, soak.MOST_SECONDS)}
         (problem,) = soak.problems(self.tests, self.shards, passes)
         self.assertIn("docker took 1201 s", problem)
+
+    def test_only_the_fresh_host_may_exceed_the_limit(self):
+        self.shards[soak.FRESH_HOST] = self.shards["run"]
+        self.assertEqual(soak.problems(self.tests, self.shards, {soak.FRESH_HOST: at(self.first, 5000)}), [])
+
+    def test_the_assertions_shard_takes_the_unoptimised_build(self):
+        shards = soak.shards(self.tests)
+        with mock.patch.dict(os.environ, COVEY_BUILD="release"):
+            builds = {job.name: job.build() for job in shards[soak.ASSERTIONS] + self.shards["run"]}
+        expected = {"CoveyModelTests": "test", "CoveyNodeTests": "test", "CoveyMachineTests.RunTests": "release"}
+        self.assertEqual(builds, expected)
 
     def test_a_long_test_without_a_shard_is_reported(self):
         del self.shards["docker"]

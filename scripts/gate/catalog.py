@@ -3,6 +3,7 @@
 A test's id is `Target.Suite/function(label:)`. Every run compares these ids with those of the built tests.
 """
 
+import os
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -18,6 +19,8 @@ SOAK_ONLY = Path("Tests/soak-only.txt")
 # The patterns match test ids.
 REAL_VMM = r"\.RealVMMTests/"
 LONG = r"MachineTests\.(Long|OwnCluster|TwoDaemonsTests/life)|\.Etcd(ConditionTests/|CertificateTests/ended\()"
+# The end-to-end tests of the first tier: the README's tour, and the data of earlier releases.
+FIRST_TIER = r"MachineTests\.(ManualTests/tour\(|Released(Data|Cluster)Tests/)"
 # --quick leaves out what needs VMs, etcd, apt or mounts.
 NOT_QUICK = (
     r"^Covey(Machine|EtcdStore|History)Tests|\.(ImageStore|KernelStore|DebianArchive)Tests/"
@@ -47,6 +50,10 @@ class Job:
 
     def matches(self, pattern: str) -> bool:
         return bool(matching(self.tests, pattern))
+
+    def build(self) -> str:
+        """The build that has its tests. Unless VMs run on the optimised build, the tests are not optimised either."""
+        return "release" if self.environment.get("COVEY_BUILD", os.environ["COVEY_BUILD"]) == "release" else "test"
 
 
 def matching(tests: Iterable[str], pattern: str) -> list[str]:
@@ -95,6 +102,12 @@ def variants(tests: list[str]) -> list[str]:
 def in_gate(tests: list[str]) -> list[str]:
     left_out = {*variants(tests), *matching(tests, f"{LONG}|{REAL_VMM}")}
     return [test for test in tests if test not in left_out]
+
+
+def tiers(gate: list[str]) -> tuple[list[str], list[str]]:
+    """What `./test` runs, and what `./test --end-to-end` runs."""
+    second = {test for test in gate if target_of(test) == END_TO_END and not re.search(FIRST_TIER, test)}
+    return [test for test in gate if test not in second], [test for test in gate if test in second]
 
 
 def group(tests: Iterable[str], environment: dict[str, str]) -> list[Job]:

@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 from gate import catalog
-from gate.catalog import END_SHARED_HOST, matching
+from gate.catalog import END_SHARED_HOST, Job, matching
 from gate.checkout import UsageError
 from gate.slots import command
 
@@ -63,15 +63,19 @@ class Preparation:
             if matching(tests, pattern):
                 self.step(name)
 
-    def build(self, tests: list[str], programs: list[str]) -> None:
+    def build(self, jobs: list[Job], programs: list[str]) -> None:
+        for build in sorted({job.build() for job in jobs}):
+            self.build_tests(build, [test for job in jobs if job.build() == build for test in job.tests], programs)
+
+    def build_tests(self, build: str, tests: list[str], programs: list[str]) -> None:
         """Builds the targets of the tests and the programs, and checks that the catalog has every test of them."""
         targets = {catalog.target_of(test) for test in tests}
         expected = {test for test in catalog.all_tests() if catalog.target_of(test) in targets}
         # With every test target, the benchmarks are compiled too.
         only = [] if len(expected) == len(catalog.all_tests()) else [",".join(sorted(targets) + programs)]
-        self.step("build", *only)
+        self.step(f"build_{build}", *only)
         environment = os.environ | {"LLVM_PROFILE_FILE": os.devnull}
-        listed = subprocess.check_output([*command(), "--list-tests"], env=environment, text=True)
+        listed = subprocess.check_output([*command(build), "--list-tests"], env=environment, text=True)
         # A test whose suite and name are also in another target is listed with its source location.
         built = {re.sub(r"/[^/]+:\d+:\d+$", "", test) for test in listed.splitlines()}
         if different := (built - {END_SHARED_HOST}) ^ expected:

@@ -29,7 +29,9 @@ class Session:
         if not jobs:
             return
         self.prepare.announce("build")
-        self.prepare.build(tests_of(jobs), ["covey"] if checks else [])
+        # The second tier builds all that the first does, because fewer targets would link the tests again.
+        built = catalog.group(catalog.all_tests(), {}) if quickstart else jobs
+        self.prepare.build(built, ["covey"] if checks else [])
         if checks:
             self.prepare.announce("interfaces")
             self.prepare.step("interfaces")
@@ -72,12 +74,12 @@ class Session:
         commit = git("rev-parse", "--short=10", "HEAD")
         uncommitted = changed_since("HEAD")
         self.prepare.announce("build")
-        self.prepare.build([test for jobs in shards.values() for test in tests_of(jobs)], [])
+        self.prepare.build([job for jobs in shards.values() for job in jobs], [])
         seconds_left = float("inf") if self.options.minutes is None else self.options.minutes * 60
         passes = soak.read_passes()
         failed: list[str] = []
         for name, jobs in shards.items():
-            if seconds_left <= 0 or (name in passes and passes[name].seconds > seconds_left):
+            if seconds_left <= 0 or soak.expected_seconds(name, passes) > seconds_left:
                 print(f"==> shard {name} does not fit in the remaining time", flush=True)
                 continue
             prepared = len(self.prepare.done)

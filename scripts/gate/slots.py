@@ -31,9 +31,10 @@ class Result(NamedTuple):
     summary: str
 
 
-def command() -> list[str]:
+def command(build: str) -> list[str]:
     """Runs the tests that the build step of scripts/prepare-tests has provided."""
-    return [os.environ["COVEY_TEST_BUNDLE"], "--testing-library", "swift-testing"]
+    directory = os.environ[f"COVEY_BUILT_{build.upper()}"]
+    return [f"{directory}/coveyPackageTests.xctest", "--testing-library", "swift-testing"]
 
 
 def passed_tests(report: Path) -> set[str]:
@@ -57,9 +58,12 @@ def run_job(job: Job) -> Result:
     minutes = 60 if "COVEY_SOAK" in job.environment or "COVEY_COVERAGE" in os.environ else 20
     if job.name == "CoveyHistoryTests":
         minutes += int(os.environ.get("COVEY_HISTORIES", "0")) // 2
+    if job.matches(r"\.LongFreshHostTests/"):
+        minutes = 240
     deadline = ["timeout", "--foreground", "--kill-after=30", f"{minutes}m"]
     calibration = costs.calibrate()
-    status, cost = measure([*deadline, *command(), *arguments, width], os.environ | job.environment, log)
+    line = [*deadline, *command(job.build()), *arguments, width]
+    status, cost = measure(line, os.environ | job.environment, log)
     passed = passed_tests(report)
     failed = [test for test in job.tests if test not in passed]
     if status != 0 and not failed:

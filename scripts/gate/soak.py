@@ -11,6 +11,9 @@ from gate.checkout import changed_since, git, is_ancestor, is_commit, read_colum
 PASSES = Path("Tests/soak-passes.txt")
 # On the reference host, without builds.
 MOST_SECONDS = 20 * 60
+# This shard builds Covey with empty caches, so it is exempt from that limit.
+FRESH_HOST = "fresh-host"
+FRESH_HOST_SECONDS = 60 * 60
 SOAK = {"COVEY_SOAK": "1"}
 
 # Tests that run with COVEY_SOAK, which raises the counts of some.
@@ -37,6 +40,7 @@ LONG_SHARDS = {
     "firecracker-e2b": r"\.LongFirecracker(Sandbox|Systemd)Tests/",
     "firecracker-mixed": r"\.LongFirecracker(Cluster|Feature)Tests/",
     "firecracker-stress": r"\.LongFirecracker(Recovery|Resume)Tests/",
+    FRESH_HOST: r"\.LongFreshHostTests/",
     "histories": r"\.HistoryTests/",
     "histories-real": r"\.LongHistoryTests/",
     "kvm": r"\.LongKVMTests/",
@@ -81,7 +85,9 @@ ON_ETCD_SHARDS = {
     "on-etcd-1": r"MachineTests\.(?!Availability|Cluster)[A-O]",
     "on-etcd-2": r"MachineTests\.(?!Sandbox)[P-Z]",
 }
-NAMES = sorted([*LONG_SHARDS, *VARIANT_SHARDS, *ON_ETCD_SHARDS])
+# The gate's component suites on the unoptimised build, which checks assertions.
+ASSERTIONS = "assertions"
+NAMES = sorted([*LONG_SHARDS, *VARIANT_SHARDS, *ON_ETCD_SHARDS, ASSERTIONS])
 
 
 class Pass(NamedTuple):
@@ -98,6 +104,8 @@ def shards(tests: list[str]) -> dict[str, list[Job]]:
         found[name] = catalog.group(matching(variants, pattern), SOAK)
     for name, pattern in ON_ETCD_SHARDS.items():
         found[name] = catalog.group(matching(catalog.in_gate(tests), pattern), {"COVEY_TEST_STORE": "etcd"})
+    components = [test for test in catalog.in_gate(tests) if catalog.target_of(test) != catalog.END_TO_END]
+    found[ASSERTIONS] = catalog.group(components, {"COVEY_BUILD": "test"})
     return found
 
 
@@ -108,6 +116,13 @@ def tests_of(jobs: list[Job]) -> list[str]:
 def read_passes() -> dict[str, Pass]:
     rows = read_columns(PASSES, r"[0-9a-f]+ \S+ \d+")
     return {name: Pass(commit, date, int(seconds)) for name, (commit, date, seconds) in rows.items()}
+
+
+def expected_seconds(name: str, passes: dict[str, Pass]) -> int:
+    """0 if it is unknown."""
+    if name in passes:
+        return passes[name].seconds
+    return FRESH_HOST_SECONDS if name == FRESH_HOST else 0
 
 
 def record_pass(name: str, passed: Pass) -> None:
@@ -144,7 +159,7 @@ def problems(tests: list[str], shards: dict[str, list[Job]], passes: dict[str, P
     for name, last in passes.items():
         if name not in shards:
             found.append(f"{PASSES}: there is no shard {name}; delete its row")
-        elif last.seconds > MOST_SECONDS:
+        elif last.seconds > MOST_SECONDS and name != FRESH_HOST:
             found.append(
                 f"{PASSES}: {name} took {last.seconds} s, over {MOST_SECONDS}; split it, or rerun on a quiet host"
             )

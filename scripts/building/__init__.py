@@ -1,0 +1,1 @@
+"""What scripts/watch-build knows about a running `swift build`."""
