@@ -11,6 +11,16 @@ struct LongInstallTests {
     func debian13() async throws { try await runOnDebian("trixie", "fresh") }
 }
 
+@Suite("A minimal Debian that has only Swift", .tags(.machine))
+struct LongFreshHostTests {
+    /// `COVEY_FRESH_HOST=bookworm` selects Debian 12 instead of 13.
+    @Test("a user with sudo runs ./quickstart and then ./test, with empty caches")
+    func readme() async throws {
+        let suite = getenv("COVEY_FRESH_HOST").map { String(cString: $0) } ?? "trixie"
+        try await runOnDebian(suite, "from_source", limit: .seconds(4 * 3600))
+    }
+}
+
 @Suite("A cluster is upgraded with the Debian package", .tags(.machine), SoftwareScope())
 struct LongPackageUpgradeTests {
     @Test("a Compose project, a paused sandbox, a replicated PostgreSQL and tasks neither restart nor lose anything")
@@ -23,7 +33,9 @@ struct LongPackageUpgradeTests {
 }
 
 /// Runs a Python module of the directory `Packages`, with the packages that `./test --soak` builds.
-private func runOnDebian(_ suite: String, _ module: String, _ variables: [String: String] = [:]) async throws {
+private func runOnDebian(
+    _ suite: String, _ module: String, _ variables: [String: String] = [:], limit: Duration = .seconds(2400)
+) async throws {
     let scripts = "\(Programs.checkout)/Tests/CoveyMachineTests/Packages"
     let fixture = try await RunCache.persistent("host-\(suite)", recipe: readText("\(scripts)/root.sh")) {
         try await SoftwareScope.build(["\(scripts)/root.sh", "\($0)/root", suite])
@@ -31,11 +43,11 @@ private func runOnDebian(_ suite: String, _ module: String, _ variables: [String
     var environment = variables
     environment["ROOT"] = "\(fixture)/root"
     environment["PYTHONPATH"] = scripts
-    for name in ["COVEY_PACKAGE", "COVEY_PACKAGE_NEXT", "COVEY_PACKAGE_PREVIOUS"] {
+    for name in ["PATH", "COVEY_PACKAGE", "COVEY_PACKAGE_NEXT", "COVEY_PACKAGE_PREVIOUS"] {
         environment[name] = getenv(name).map { String(cString: $0) }
     }
     let outcome = try await runProgram(
-        "python3", ["-B", "-m", "unittest", module], environment: environment, limit: .seconds(2400))
+        "python3", ["-B", "-m", "unittest", module], environment: environment, limit: limit)
     print(outcome.text)
     #expect(outcome.code == 0, "\(outcome.error)")
 }
