@@ -39,6 +39,7 @@ class ProgressTests(Scratch):
         lines = ["targets:", f'  "main": {self.paths(["covey"])}', "commands:"]
         for inputs, outputs in commands:
             lines += ['  "name":', f"    inputs: {self.paths(inputs)}", f"    outputs: {self.paths(outputs)}"]
+            lines.append(f'    args: ["-O", "{inputs[0]}"]')
         (self.scratch / "release.yaml").write_text("\n".join(lines))
         for source in ("a.c", "b.c", "Model.swift", "Node.swift"):
             self.touch(source, 1)
@@ -79,6 +80,20 @@ class ProgressTests(Scratch):
         progress = self.start(1000)
         self.compile(1060, "Model")
         self.assertEqual(progress.describe(1060), "25 %, about 3 min left")
+
+    def test_new_flags_count_until_the_module_is_compiled_with_them(self):
+        self.compile(2, "Model", "Node")
+        description = self.scratch / "release.yaml"
+
+        def needed():
+            return {step.module for step in plan.steps(description, "main") if step.is_needed} - {"CLibrary"}
+
+        self.assertEqual(needed(), set())
+        description.write_text(description.read_text().replace('"-O", "Node', '"-Osize", "Node'))
+        self.touch("release.yaml", 3)
+        self.assertEqual([needed(), needed()], [{"Node"}, {"Node"}])
+        self.compile(4, "Node")
+        self.assertEqual(needed(), set())
 
 
 class WarningTests(Scratch):
