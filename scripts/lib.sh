@@ -39,9 +39,10 @@ need_supported_host() {
         fail "$name is too old: Covey needs QEMU 7.2 and e2fsprogs 1.47" "$hint"
     fi
     case $id-$version in
-    debian-12) ;; # virtiofsd is part of qemu-system-common.
-    debian-13) run_packages+=(virtiofsd) ;;
+    debian-12) run_packages+=(libarchive13) ;; # virtiofsd is part of qemu-system-common.
+    debian-13) run_packages+=(libarchive13t64 virtiofsd) ;;
     *)
+        run_packages+=(libarchive-tools) # It brings the library, under whichever name.
         echo "warning: Covey is untested on $name" >&2
         if [ "$id" = ubuntu ] || apt-cache show virtiofsd 2>/dev/null | grep '^Package:' >/dev/null; then
             run_packages+=(virtiofsd)

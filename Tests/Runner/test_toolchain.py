@@ -101,6 +101,11 @@ class SearchTests(Sandbox):
             self.assertEqual(result.returncode, status, version)
             self.assertIn(text, result.stderr)
 
+    def test_libarchive_is_installed_although_no_program_links_it(self):
+        script = 'need_supported_host <(echo ID=debian VERSION_ID=%s); echo "${run_packages[@]}"'
+        for version, package in (("12", "libarchive13"), ("13", "libarchive13t64")):
+            self.assertIn(package, self.shell(script % version, PATH=os.environ["PATH"]).stdout.split())
+
     def test_sudo_gets_the_names_of_variables_and_a_path_with_sbin(self):
         sudo = self.script("sudo/sudo", 'printf "%s\\n" "$@"')
         variables = {"COVEY_ROOT": "/r", "SWIFTLY_TOOLCHAINS_DIR": "/t", "https_proxy": "http://me:secret@proxy"}
