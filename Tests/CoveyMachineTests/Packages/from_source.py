@@ -28,6 +28,8 @@ class Workstation(Host):
         self.clone()
         self.install_swift()
         self.relay_downloads()
+        # mmdebstrap adds it to an image of another release than the host's.
+        self.relay("security.debian.org", 80, "127.0.0.3")
 
     def path(self, path):
         return self.root / path.lstrip("/")

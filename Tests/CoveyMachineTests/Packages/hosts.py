@@ -96,14 +96,18 @@ class Host:
     def relay_mirror(self):
         """Makes the package mirror, and nothing else outside the switch, reachable."""
         mirror = urllib.parse.urlsplit((self.root / "etc/apt/sources.list").read_text().split()[1])
-        port = mirror.port or socket.getservbyname(mirror.scheme)
-        self.write("/etc/hosts", f"127.0.0.1 localhost {self.name}\n127.0.0.2 {mirror.hostname}\n")
+        self.write("/etc/hosts", f"127.0.0.1 localhost {self.name}\n")
+        self.relay(mirror.hostname, mirror.port or socket.getservbyname(mirror.scheme), "127.0.0.2")
+
+    def relay(self, name, port, address):
+        """Makes one server reachable by its name, at a loopback address."""
+        self.sh(f"echo {address} {name} >>/etc/hosts")
         proxy = "/usr/lib/systemd/systemd-socket-proxyd"
         listen = ["systemd-socket-activate", "-l"]
-        outside = ["nsenter", "-t", self.pid, "-m", "-p", *listen, "/run/mirror", proxy]
-        self.switch.start(*outside, f"{socket.gethostbyname(mirror.hostname)}:{port}", stderr=subprocess.DEVNULL)
-        self.sh(f"systemd-run --socket-property ListenStream=127.0.0.2:{port} {proxy} /run/mirror")
-        eventually(lambda: self.sh("ls /run/mirror"))
+        outside = ["nsenter", "-t", self.pid, "-m", "-p", *listen, f"/run/{name}", proxy]
+        self.switch.start(*outside, f"{socket.gethostbyname(name)}:{port}", stderr=subprocess.DEVNULL)
+        self.sh(f"systemd-run --socket-property ListenStream={address}:{port} {proxy} /run/{name}")
+        eventually(lambda: self.sh(f"ls /run/{name}"))
 
     def sh(self, script, check=True):
         return run("nsenter", "-t", self.pid, "-a", "env", "-iC", "/root", *ENVIRONMENT, "bash", "-ec", script, check=check)
