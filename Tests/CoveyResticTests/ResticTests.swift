@@ -111,6 +111,40 @@ struct ResticTests {
         }
     }
 
+    @Test("a store that cannot be opened fails with restic's reason, and does not wait for its retries")
+    func unopenable() async throws {
+        try await withDirectory { directory in
+            let error = await #expect(throws: CoveyError.self) {
+                try await Restic(scratch: "\(directory)/scratch").prepare(access("s3:http://127.0.0.1:1/b"))
+            }
+            #expect(error?.code == .failure, "\(error as Any)")
+            #expect(error?.causes.first?.contains("Bucket name cannot be shorter") == true, "\(error as Any)")
+        }
+    }
+
+    @Test("restic is stopped when it repeats a request that cannot succeed, and keeps repeating the others")
+    func retries() throws {
+        func failure(_ request: String, _ reason: String, times: Int = 3, seconds: Int = 5) -> ResticFailure? {
+            let text = String(repeating: "\(request) returned error, retrying after 1.2s: \(reason)\n", count: times)
+            return ResticRetries(errors: Array(text.utf8)).failure(after: .seconds(seconds))
+        }
+        let open = "Stat(<config/>)"
+        #expect(failure(open, "Stat: The specified bucket does not exist")?.kind == .noRepository)
+        #expect(failure(open, "Stat: The AWS Access Key Id you provided does not exist")?.kind == .refused)
+        #expect(failure(open, "dial tcp 127.0.0.1:1: connect: connection refused")?.kind == .unreachable)
+        #expect(failure(open, "Stat: 503 Service Unavailable", times: 2) == nil)
+        let region = failure(open, "Stat: 400 Bad Request")?.error(for: try access("/tmp/covey-never"))
+        #expect(region?.causes.first?.hasSuffix("Stat: 400 Bad Request") == true)
+
+        let full = failure("Save(<data/1a>)", "write /s/data/1a: no space left on device", seconds: 900)
+        #expect(full?.kind == .full && full?.isAboutLock == false)
+        #expect(failure("Save(<data/1a>)", "connection reset by peer", times: 9) == nil)
+
+        #expect(failure("Save(<lock/1a>)", "open /s/locks/1a: read-only file system")?.isAboutLock == true)
+        #expect(failure("Save(<lock/1a>)", "no space left on device", seconds: 301) == nil)
+        #expect(failure("Remove(<lock/1a>)", "Access Denied") == nil)
+    }
+
     @Test("secrets are in no argument and no error")
     func secrets() async throws {
         try await withDirectory { directory in

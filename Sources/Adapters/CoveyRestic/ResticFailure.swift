@@ -27,7 +27,7 @@ struct ResticFailure: Error {
             ]
         ),
         (.notCreated, ["create repository at", "create key in repository"]),
-        (.noRepository, ["is there a repository at", "repository does not exist"]),
+        (.noRepository, ["is there a repository at", "repository does not exist", "bucket does not exist"]),
         (
             .damaged,
             [
@@ -38,23 +38,36 @@ struct ResticFailure: Error {
     ]
 
     let kind: Kind
+    /// Whether restic could not take its lock, for any reason.
+    let isAboutLock: Bool
     private let lines: [String]
 
     init(_ ending: ProcessDescriptor.Ending?, errors: [UInt8]) {
         var lines = Self.lines(of: errors)
         if case .signalled(let number) = ending { lines.append("restic was killed by signal \(number)") }
-        let text = lines.joined(separator: "\n").lowercased()
-        kind = Self.phrases.first { $0.1.contains { text.contains($0) } }?.0 ?? .other
+        kind = Self.kind(of: lines.joined(separator: "\n"))
+        isAboutLock = kind == .locked || lines.contains { $0.contains("unable to create lock") }
         self.lines = lines
     }
 
     init(stalledFor limit: Duration, errors: [UInt8]) {
+        let reason = ResticRetries(errors: errors).last ?? Self.lines(of: errors).last
         kind = .unreachable
-        lines = ["no data was transferred for \(limit.text)"] + Self.lines(of: errors).suffix(1)
+        isAboutLock = false
+        lines = ["no data was transferred for \(limit.text)" + (reason.map { ": \($0)" } ?? "")]
     }
 
-    /// Whether restic could not take its lock, for any reason.
-    var isAboutLock: Bool { kind == .locked || lines.contains { $0.contains("unable to create lock") } }
+    /// A request that restic keeps repeating.
+    init(retry line: String, isAboutLock: Bool) {
+        kind = Self.kind(of: line)
+        self.isAboutLock = isAboutLock
+        lines = [line]
+    }
+
+    static func kind(of text: String) -> Kind {
+        let text = text.lowercased()
+        return phrases.first { $0.1.contains { text.contains($0) } }?.0 ?? .other
+    }
 
     func error(for access: BackupAccess) -> CoveyError {
         let name = access.store.metadata.name
@@ -101,7 +114,7 @@ struct ResticFailure: Error {
         return error
     }
 
-    private static func lines(of bytes: [UInt8]) -> [String] {
+    static func lines(of bytes: [UInt8]) -> [String] {
         String(decoding: bytes, as: UTF8.self).split(whereSeparator: \.isNewline).map(String.init)
     }
 }

@@ -14,7 +14,8 @@ final class ResticProcess: Sendable {
 
     private enum Outcome {
         case exited(ResticFailure?)
-        case stalled(errors: [UInt8])
+        /// It has stalled, or repeats a request in vain.
+        case abandoned(ResticFailure)
         case stopped(errors: [UInt8])
     }
 
@@ -47,8 +48,7 @@ final class ResticProcess: Sendable {
         let transfer = await transferred
         try Task.checkCancellation()
         switch try outcome.get() {
-        case .exited(let failure?): throw failure
-        case .stalled(let errors): throw ResticFailure(stalledFor: stallLimit, errors: errors)
+        case .exited(let failure?), .abandoned(let failure): throw failure
         case .exited(nil): try transfer.get()
         case .stopped(let errors):
             // restic closes its pipe when it gives up on a server, and then keeps trying to release its lock there.
@@ -108,11 +108,13 @@ final class ResticProcess: Sendable {
         stream.withLock { $0 = nil }
     }
 
-    /// Blocks until restic has exited, and stops it if it is asked to or has stalled.
+    /// Blocks until restic has exited, and stops it if it is asked to or makes no progress.
     private func supervise() throws -> Outcome {
         var text: [UInt8] = []
         var waits = [errors.raw, process.raw].map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) }
-        var progress = (bytes: Int64(0), at: ContinuousClock.now)
+        let start = ContinuousClock.now
+        var progress = (bytes: Int64(0), at: start)
+        var futile: ResticFailure?
         var verdict: Outcome?
         var killAt: ContinuousClock.Instant?
         var hasExited = false
@@ -121,6 +123,7 @@ final class ResticProcess: Sendable {
             if waits[0].revents != 0 {
                 let part = try readSome(errors.raw) ?? []
                 text = Array((text + part).suffix(Self.keptErrors))
+                futile = ResticRetries(errors: text).failure(after: .now - start)
                 if part.isEmpty { waits[0].fd = -1 }
             } else if hasExited {
                 break
@@ -139,7 +142,10 @@ final class ResticProcess: Sendable {
             // Without I/O accounting in the kernel, a stall cannot be told from progress.
             let bytes = transferredBytes() ?? progress.bytes + Self.leastProgress
             if bytes - progress.bytes >= Self.leastProgress { progress = (bytes, now) }
-            if now - progress.at > Self.stallLimit { verdict = .stalled(errors: text) }
+            if now - progress.at > Self.stallLimit {
+                verdict = .abandoned(ResticFailure(stalledFor: Self.stallLimit, errors: text))
+            }
+            if let futile { verdict = .abandoned(futile) }
             if let instant = stopAt.withLock({ $0 }), now >= instant { verdict = .stopped(errors: text) }
             if verdict != nil {
                 kill(pid, SIGINT)
