@@ -137,9 +137,9 @@ struct OverlayAccess: DiskAccess {
     }
 
     func size(_ disk: RootDisk) async throws -> Int {
-        let text = try await image.run(["info", "--output=json", disk.path], limit: .seconds(60)).text
-        let digits = text.split(separator: "\"virtual-size\": ").dropFirst().first?.prefix { $0.isNumber } ?? ""
-        return try #require(Int(digits))
+        let text = try await image.run(["info", disk.path], limit: .seconds(60)).text
+        let match = try #require(text.firstMatch(of: /\nvirtual size: .*\((\d+) bytes\)/))
+        return try #require(Int(match.1))
     }
 }
 

@@ -109,9 +109,11 @@ struct SandboxTests {
             try await builder.copyTrustedAttributes(image, from: tree, content, pool: pool)
             try await builder.settleAllTimes(image, content, script: "\(image).times", pool: pool)
             try await Tool.e2fsck.run(["-fn", image], limit: .seconds(60))
+            // The stored words, because debugfs 1.47.2 prints the wrong date for them.
             for (request, expected) in [
-                ("stat /link", " 2103"), ("stat /link", "trusted.note"), ("stat /link", "Links: 2"),
-                ("stat \"/a \"\"b\"\"\"", " 2040"), ("stat /old", " 2001"),
+                ("stat /link", "mtime: 0xfa2a9a40:00000001"), ("stat /link", "trusted.note"),
+                ("stat /link", "Links: 2"),
+                ("stat \"/a \"\"b\"\"\"", "mtime: 0x83ab2740:00000001"), ("stat /old", " 2001"),
             ] {
                 let text = try await Tool.debugfs.run(["-R", request, image], limit: .seconds(60)).text
                 #expect(text.contains(expected), "\(text)")

@@ -15,6 +15,8 @@ struct Ext4Builder {
     private static let groupSize: Int64 = 128 << 20
     /// One inode per 16 KiB. A file system that grows repeats this number in every block group that it adds.
     private static let inodesPerGroup: Int64 = 8192
+    /// The last second that ext4 can store, in the year 2446.
+    private static let latestTime = (3 << 32) + Int(Int32.max)
     // The host's mke2fs.conf would let two hosts make different images.
     static let configuration = """
         [defaults]
@@ -49,8 +51,8 @@ struct Ext4Builder {
         var furtherNames: Int64 = 0
         /// The paths, from `/`, sorted within each folder. They need not be UTF-8.
         var paths: [[UInt8]] = []
-        /// The files dated after 2038, with the number of 2^32 seconds that ext4 adds to their signed 32-bit time.
-        var lateFiles: [(path: [UInt8], epoch: Int)] = []
+        /// The files dated after 2038, with their times in seconds since 1970.
+        var lateFiles: [(path: [UInt8], modified: Int)] = []
     }
 
     /// Measures a folder. Blocks.
@@ -68,8 +70,7 @@ struct Ext4Builder {
             }
             let name = inside.isEmpty ? [slash] : inside
             content.paths.append(name)
-            let epoch = (facts.modified + (1 << 31)) >> 32
-            if epoch > 0 { content.lateFiles.append((name, min(epoch, 3))) }
+            if facts.modified > Int32.max { content.lateFiles.append((name, min(facts.modified, latestTime))) }
             switch facts.kind {
             case .folder:
                 let names = try listFolder(bytes: path)
@@ -146,11 +147,12 @@ struct Ext4Builder {
                     lines += "set_inode_field <\(inode)> \(field)_extra 0\n".utf8
                 }
             }
-            // mke2fs 1.47.0 keeps only 32 bits of a time. A script cannot name a path with a line break.
-            for (path, epoch) in content.lateFiles where !path.contains(where: { $0 == 10 || $0 == 13 }) {
+            // mke2fs 1.47.0 keeps only 32 bits of a time, and 1.47.2 clamps it to 2038. A script cannot name a path with
+            // a line break.
+            for (path, modified) in content.lateFiles where !path.contains(where: { $0 == 10 || $0 == 13 }) {
                 lines += "set_inode_field ".utf8
                 lines += Self.quoted(path)
-                lines += "mtime_extra \(epoch)\n".utf8
+                lines += "mtime @\(modified)\n".utf8
             }
             try writeFileAtomically(script, lines)
         }
