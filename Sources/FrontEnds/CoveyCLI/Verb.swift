@@ -5,7 +5,9 @@ internal import CoveySystem
 internal import Glibc
 
 /// What every verb takes.
-struct GlobalOptions: ParsableArguments, Sendable {
+///
+/// A class, because each verb that held these fields would get its own code to copy them. Only parsing changes it.
+final class GlobalOptions: ParsableArguments, @unchecked Sendable {
     @Option(name: .shortAndLong, help: "Output format.")
     var output: OutputFormat = .table
 
@@ -23,6 +25,30 @@ struct GlobalOptions: ParsableArguments, Sendable {
 
     @Flag(name: .shortAndLong, help: "Print more detail on standard error.")
     var verbose = false
+
+    /// The defaults, without the parser, whose properties cannot be read until they are assigned.
+    static func unparsed() -> GlobalOptions {
+        let options = GlobalOptions()
+        options.output = .table
+        options.quiet = false
+        options.host = nil
+        options.tenant = nil
+        options.noColor = false
+        options.verbose = false
+        return options
+    }
+
+    /// A copy that acts in another tenant.
+    func with(tenant: String?) -> GlobalOptions {
+        let copy = GlobalOptions()
+        copy.output = output
+        copy.quiet = quiet
+        copy.host = host
+        copy.tenant = tenant
+        copy.noColor = noColor
+        copy.verbose = verbose
+        return copy
+    }
 
     /// How results are printed.
     var printed: Output { Output(format: quiet ? .name : output) }
@@ -47,7 +73,7 @@ struct GlobalOptions: ParsableArguments, Sendable {
         let target = try target
         let name = tenant ?? ProcessEnvironment["COVEY_TENANT"] ?? target.tenant
         _ = try name.map { try Tenant($0) }
-        return try await CoveyClient.connect(to: target.endpoint, tenant: name) { client in
+        return try await CoveyClient.connect(to: target.endpoint, tenant: name) { [verbose] client in
             if verbose { Standard.error("covey: \(target.endpoint), tenant \(client.tenant)\n") }
             let result = try await body(client)
             // Afterwards, since the first resource creates its tenant.

@@ -7,7 +7,7 @@ internal import ArgumentParser
 struct PlainLine {
     /// In their order, except for ``global``. A flag's value is empty.
     private(set) var options: [(name: String, value: String)] = []
-    private(set) var global = GlobalOptions()
+    let global = GlobalOptions.unparsed()
     /// The VM or image; `--pool` takes its place.
     private(set) var target: String?
     private(set) var command: [String] = []
@@ -16,9 +16,6 @@ struct PlainLine {
 
     /// Any option that is not among `flags` is read with a value; the caller refuses those that it does not know.
     init?(_ words: ArraySlice<String>, flags: [String]) {
-        // A property of the parser cannot be read until it is assigned, even if it has a default.
-        (global.output, global.quiet, global.noColor, global.verbose) = (.table, false, false, false)
-        (global.host, global.tenant) = (nil, nil)
         var words = words
         while let word = words.popFirst() {
             if word == "--" {

@@ -13,7 +13,7 @@ struct APITokenCommand: AsyncParsableCommand {
 }
 
 /// `covey token create`.
-struct APITokenCreateCommand: Verb {
+private struct APITokenCreateCommand: Verb {
     private struct Created: Encodable {
         let metadata: AccessMetadata
         let spec: APIToken.Spec
@@ -66,7 +66,7 @@ struct APITokenCreateCommand: Verb {
 }
 
 /// `covey token ls`.
-struct APITokenListCommand: Verb {
+private struct APITokenListCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List tokens, without their secrets.", discussion: "Example: covey token ls",
         aliases: ["list"])
@@ -90,7 +90,7 @@ struct APITokenListCommand: Verb {
 }
 
 /// `covey token rm`.
-struct APITokenRemoveCommand: ClientVerb {
+private struct APITokenRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm",
         abstract: "Revoke tokens. Within 5 seconds, every node refuses them and has ended their calls.",

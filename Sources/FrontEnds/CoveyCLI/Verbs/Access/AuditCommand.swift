@@ -11,7 +11,7 @@ struct AuditCommand: AsyncParsableCommand {
 }
 
 /// `covey audit ls`.
-struct AuditListCommand: Verb {
+private struct AuditListCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List changes, sessions and denials, from all nodes.",
         discussion: """
@@ -56,7 +56,7 @@ struct AuditListCommand: Verb {
 }
 
 /// `covey audit verify`.
-struct AuditVerifyCommand: Verb {
+private struct AuditVerifyCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "verify", abstract: "Check every node's audit log for edits, gaps and truncation.",
         discussion: """

@@ -11,7 +11,7 @@ struct AuthCommand: AsyncParsableCommand {
 }
 
 /// `covey auth whoami`.
-struct WhoAmICommand: Verb {
+private struct WhoAmICommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "whoami", abstract: "Show your identity, tenant and roles.",
         discussion: "Example: covey auth whoami")
@@ -26,7 +26,7 @@ struct WhoAmICommand: Verb {
 }
 
 /// `covey auth can-i`.
-struct CanICommand: Verb {
+private struct CanICommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "can-i", abstract: "Say whether you have a permission. Exits with 0 for yes and 1 for no.",
         discussion: "Example: covey auth can-i create vm --tenant ci")
@@ -46,7 +46,7 @@ struct CanICommand: Verb {
 }
 
 /// `covey auth exchange`.
-struct ExchangeCommand: Verb {
+private struct ExchangeCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "exchange", abstract: "Exchange your JWT for an API token with the same roles, and print it.",
         discussion: """
@@ -69,7 +69,7 @@ struct ExchangeCommand: Verb {
 }
 
 /// `covey auth ca`.
-struct AuthorityCommand: Verb {
+private struct AuthorityCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "ca", abstract: "Print the CA of the API's certificates; with -q, its hash.",
         discussion: """

@@ -22,7 +22,7 @@ struct ContextCommand: AsyncParsableCommand {
 }
 
 /// `covey context ls`.
-struct ContextListCommand: Verb {
+private struct ContextListCommand: Verb {
     /// A context without its credential.
     private struct Row: Encodable {
         let name: String
@@ -54,7 +54,7 @@ struct ContextListCommand: Verb {
 }
 
 /// `covey context use`.
-struct ContextUseCommand: Verb {
+private struct ContextUseCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "use", abstract: "Make a context the current one.", discussion: "Example: covey context use local")
 
@@ -75,7 +75,7 @@ struct ContextUseCommand: Verb {
 }
 
 /// `covey context rm`.
-struct ContextRemoveCommand: Verb {
+private struct ContextRemoveCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete a context and its saved credential, which is not revoked.",
         discussion: "Example: covey context rm staging", aliases: ["remove"])

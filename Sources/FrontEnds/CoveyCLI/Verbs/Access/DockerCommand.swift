@@ -10,7 +10,7 @@ struct DockerCommand: ParsableCommand {
 }
 
 /// `covey docker env`.
-struct DockerEnvCommand: ClientVerb {
+private struct DockerEnvCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "env", abstract: "Print the variables that point Docker's clients at this daemon.",
         discussion: """

@@ -9,7 +9,7 @@ struct E2BCommand: ParsableCommand {
         subcommands: [E2BEnvCommand.self])
 }
 
-struct E2BEnvCommand: ClientVerb {
+private struct E2BEnvCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "env", abstract: "Print the variables that point the E2B SDK at this daemon.",
         discussion: """

@@ -10,7 +10,7 @@ struct QuotaCommand: AsyncParsableCommand {
 }
 
 /// `covey quota set`.
-struct QuotaSetCommand: Verb {
+private struct QuotaSetCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "set", abstract: "Change a tenant's limits.",
         discussion: """
@@ -112,7 +112,7 @@ struct QuotaSetCommand: Verb {
 }
 
 /// `covey quota show`.
-struct QuotaShowCommand: Verb {
+private struct QuotaShowCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "show", abstract: "Show a tenant's usage and limits.", discussion: "Example: covey quota show ci")
 

@@ -14,7 +14,7 @@ struct RoleCommand: AsyncParsableCommand {
 }
 
 /// `covey role create`.
-struct RoleCreateCommand: Verb {
+private struct RoleCreateCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "create", abstract: "Create a role. It cannot be changed afterwards.",
         discussion: """
@@ -44,7 +44,7 @@ struct RoleCreateCommand: Verb {
 }
 
 /// `covey role ls`.
-struct RoleListCommand: Verb {
+private struct RoleListCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List roles.", discussion: "Example: covey role ls", aliases: ["list"])
 
@@ -64,7 +64,7 @@ struct RoleListCommand: Verb {
 }
 
 /// `covey role inspect`.
-struct RoleInspectCommand: Verb {
+private struct RoleInspectCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show a role's permissions, and who has it.",
         discussion: "Example: covey role inspect operator")
@@ -86,7 +86,7 @@ struct RoleInspectCommand: Verb {
 }
 
 /// `covey role rm`.
-struct RoleRemoveCommand: ClientVerb {
+private struct RoleRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete roles that nobody has.", discussion: "Example: covey role rm runner",
         aliases: ["remove"])
@@ -123,7 +123,7 @@ struct GrantOptions: ParsableArguments, Sendable {
 }
 
 /// `covey role grant`.
-struct RoleGrantCommand: Verb {
+private struct RoleGrantCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "grant", abstract: "Give a role to a user or group of the OIDC issuer.",
         discussion: "Example: covey role grant operator group:dev --tenant team")
@@ -135,7 +135,7 @@ struct RoleGrantCommand: Verb {
 }
 
 /// `covey role revoke`.
-struct RoleRevokeCommand: Verb {
+private struct RoleRevokeCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "revoke", abstract: "Take a role from a user or group. Their open calls end within 5 seconds.",
         discussion: "Example: covey role revoke operator group:dev --tenant team")

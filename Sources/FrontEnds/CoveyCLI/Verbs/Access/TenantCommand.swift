@@ -14,7 +14,7 @@ struct TenantCommand: AsyncParsableCommand {
 }
 
 /// `covey tenant create`.
-struct TenantCreateCommand: Verb {
+private struct TenantCreateCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "create", abstract: "Create a tenant, unless it exists.",
         discussion: """
@@ -36,7 +36,7 @@ struct TenantCreateCommand: Verb {
 }
 
 /// `covey tenant ls`.
-struct TenantListCommand: Verb {
+private struct TenantListCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List tenants, with their usage and limits.",
         discussion: "Example: covey tenant ls", aliases: ["list"])
@@ -57,7 +57,7 @@ struct TenantListCommand: Verb {
 }
 
 /// `covey tenant inspect`.
-struct TenantInspectCommand: Verb {
+private struct TenantInspectCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show a tenant's details.", discussion: "Example: covey tenant inspect ci")
 
@@ -73,7 +73,7 @@ struct TenantInspectCommand: Verb {
 }
 
 /// `covey tenant set`.
-struct TenantSetCommand: Verb {
+private struct TenantSetCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "set", abstract: "Set which private addresses a tenant's VMs and pulls may reach.",
         discussion: """
@@ -99,7 +99,7 @@ struct TenantSetCommand: Verb {
 }
 
 /// `covey tenant rm`.
-struct TenantRemoveCommand: ClientVerb {
+private struct TenantRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete tenants that have no resources.",
         discussion: "Example: covey tenant rm ci", aliases: ["remove"])

@@ -23,7 +23,7 @@ struct BackupStoreOption: ParsableArguments {
 }
 
 /// `covey backup create`.
-struct BackupCreateCommand: ClientVerb {
+private struct BackupCreateCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "create", abstract: "Back up a VM's disks and volumes, and print the backup's ID.",
         discussion: """
@@ -49,7 +49,7 @@ struct BackupCreateCommand: ClientVerb {
 }
 
 /// `covey backup schedule`.
-struct BackupScheduleCommand: ClientVerb {
+private struct BackupScheduleCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "schedule", abstract: "Schedule periodic backups of a VM.",
         discussion: """
@@ -89,7 +89,7 @@ struct BackupScheduleCommand: ClientVerb {
 }
 
 /// `covey backup ls`.
-struct BackupListCommand: ClientVerb {
+private struct BackupListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List complete backups, the oldest first.",
         discussion: """
@@ -121,7 +121,7 @@ struct BackupListCommand: ClientVerb {
 }
 
 /// `covey backup inspect`.
-struct BackupInspectCommand: ClientVerb {
+private struct BackupInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show what a backup contains.",
         discussion: "Example: covey backup inspect 5f0c9a1e")
@@ -139,7 +139,7 @@ struct BackupInspectCommand: ClientVerb {
 }
 
 /// `covey backup rm`.
-struct BackupRemoveCommand: ClientVerb {
+private struct BackupRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete backups from their store.",
         discussion: "Example: covey backup rm 5f0c9a1e",

@@ -12,7 +12,7 @@ struct BackupStoreCommand: AsyncParsableCommand {
 }
 
 /// `covey backup store add`.
-struct BackupStoreAddCommand: ClientVerb {
+private struct BackupStoreAddCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "add", abstract: "Add an S3 bucket, an SFTP server or a directory as a backup store.",
         discussion: """
@@ -76,7 +76,7 @@ struct BackupStoreAddCommand: ClientVerb {
 }
 
 /// `covey backup store ls`.
-struct BackupStoreListCommand: ClientVerb {
+private struct BackupStoreListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List backup stores.", discussion: "Example: covey backup store ls",
         aliases: ["list"])
@@ -93,7 +93,7 @@ struct BackupStoreListCommand: ClientVerb {
 }
 
 /// `covey backup store rm`.
-struct BackupStoreRemoveCommand: ClientVerb {
+private struct BackupStoreRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Remove backup stores and their credentials. The backups stay where they are.",
         discussion: "Example: covey backup store rm offsite", aliases: ["delete"])

@@ -19,7 +19,7 @@ private let advertiseHelp = ArgumentHelp(
     "This host's address for the other nodes: IP[:PORT]. It uses four TCP ports, by default 7443 to 7446.")
 
 /// `covey cluster init`.
-struct ClusterInitCommand: Verb {
+private struct ClusterInitCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "init", abstract: "Make this host the first node of a cluster, and print a join command.",
         discussion: """
@@ -42,7 +42,7 @@ struct ClusterInitCommand: Verb {
 }
 
 /// `covey cluster join`.
-struct ClusterJoinCommand: Verb {
+private struct ClusterJoinCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "join", abstract: "Add this host to a cluster.",
         discussion: """
@@ -72,7 +72,7 @@ struct ClusterJoinCommand: Verb {
 }
 
 /// `covey cluster leave`.
-struct ClusterLeaveCommand: Verb {
+private struct ClusterLeaveCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "leave", abstract: "Remove this host from its cluster.",
         discussion: """
@@ -91,7 +91,7 @@ struct ClusterLeaveCommand: Verb {
 }
 
 /// `covey cluster rotate-ca`.
-struct ClusterRotateCommand: Verb {
+private struct ClusterRotateCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "rotate-ca", abstract: "Replace the cluster's CA and all certificates.",
         discussion: """
@@ -111,7 +111,7 @@ struct ClusterRotateCommand: Verb {
 }
 
 /// `covey cluster hold`.
-struct ClusterHoldCommand: Verb {
+private struct ClusterHoldCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "hold", abstract: "Suspend fencing and failover for a planned outage.",
         discussion: """
@@ -136,7 +136,7 @@ struct ClusterHoldCommand: Verb {
 }
 
 /// `covey cluster status`.
-struct ClusterStatusCommand: Verb {
+private struct ClusterStatusCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "status", abstract: "Show the cluster's nodes, their roles, and its problems.",
         discussion: "Example: covey cluster status")

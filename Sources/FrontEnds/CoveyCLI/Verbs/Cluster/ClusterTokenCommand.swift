@@ -11,7 +11,7 @@ struct ClusterTokenCommand: AsyncParsableCommand {
 }
 
 /// `covey cluster token create`.
-struct TokenCreateCommand: Verb {
+private struct TokenCreateCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "create", abstract: "Create a join token, and print the join command.",
         discussion: """
@@ -32,7 +32,7 @@ struct TokenCreateCommand: Verb {
 }
 
 /// `covey cluster token ls`.
-struct TokenListCommand: Verb {
+private struct TokenListCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List the join tokens that can still be used.",
         discussion: "Example: covey cluster token ls", aliases: ["list"])
@@ -50,7 +50,7 @@ struct TokenListCommand: Verb {
 }
 
 /// `covey cluster token rm`.
-struct TokenRemoveCommand: Verb {
+private struct TokenRemoveCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Revoke a join token. Nodes that have joined with it stay.",
         discussion: "Example: covey cluster token rm 1f3a9c20", aliases: ["remove"])

@@ -14,7 +14,7 @@ struct NodeCommand: AsyncParsableCommand {
 }
 
 /// `covey node ls`.
-struct NodeListCommand: ClientVerb {
+private struct NodeListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List nodes.",
         discussion: """
@@ -41,7 +41,7 @@ struct NodeListCommand: ClientVerb {
 }
 
 /// `covey node inspect`.
-struct NodeInspectCommand: ClientVerb {
+private struct NodeInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show the details of a node.",
         discussion: "Example: covey node inspect berlin-1")
@@ -61,7 +61,7 @@ struct NodeInspectCommand: ClientVerb {
 }
 
 /// `covey node rm`.
-struct NodeRemoveCommand: Verb {
+private struct NodeRemoveCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Remove another node from the cluster.",
         discussion: """

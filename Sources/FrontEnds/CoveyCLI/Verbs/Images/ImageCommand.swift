@@ -101,7 +101,7 @@ struct ImageBuildCommand: Verb {
 }
 
 /// `covey image inspect`.
-struct ImageInspectCommand: ClientVerb {
+private struct ImageInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show the details of an image.",
         discussion: "Example: covey image inspect debian")
@@ -118,7 +118,7 @@ struct ImageInspectCommand: ClientVerb {
 }
 
 /// `covey image rm`.
-struct ImageRemoveCommand: ClientVerb {
+private struct ImageRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete images.", discussion: "Example: covey image rm debian",
         aliases: ["delete"])

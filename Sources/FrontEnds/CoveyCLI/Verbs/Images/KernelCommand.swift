@@ -14,7 +14,7 @@ struct KernelCommand: AsyncParsableCommand {
 }
 
 /// `covey kernel ls`.
-struct KernelListCommand: ClientVerb {
+private struct KernelListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List kernels.", discussion: "Example: covey kernel ls", aliases: ["list"])
 
@@ -100,7 +100,7 @@ struct KernelImportCommand: Verb {
 }
 
 /// `covey kernel inspect`.
-struct KernelInspectCommand: ClientVerb {
+private struct KernelInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show the details of a kernel.",
         discussion: "Example: covey kernel inspect debian")
@@ -117,7 +117,7 @@ struct KernelInspectCommand: ClientVerb {
 }
 
 /// `covey kernel rm`.
-struct KernelRemoveCommand: ClientVerb {
+private struct KernelRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete kernels.", discussion: "Example: covey kernel rm debian",
         aliases: ["delete"])

@@ -3,7 +3,7 @@ internal import CoveyModel
 
 /// Imports Debian's kernel when the daemon refuses a VM because there is no kernel to boot.
 struct MissingKernel: Sendable {
-    let request: MachineRequest
+    @Boxed var request: MachineRequest
     let quiet: Bool
     /// A dry run imports nothing, and reports the missing kernel.
     var dryRun = false

@@ -13,7 +13,7 @@ struct RegistryCommand: AsyncParsableCommand {
 }
 
 /// `covey registry login`.
-struct RegistryLoginCommand: Verb {
+private struct RegistryLoginCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "login", abstract: "Log in to a registry.",
         discussion: """
@@ -72,7 +72,7 @@ struct RegistryLoginCommand: Verb {
 }
 
 /// `covey registry logout`.
-struct RegistryLogoutCommand: Verb {
+private struct RegistryLogoutCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "logout", abstract: "Log out of a registry.",
         discussion: "Example: covey registry logout registry.example.com")

@@ -13,7 +13,7 @@ struct NetworkCommand: AsyncParsableCommand {
 }
 
 /// `covey network ls`.
-struct NetworkListCommand: ClientVerb {
+private struct NetworkListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List networks.", discussion: "Example: covey network ls", aliases: ["list"])
 
@@ -135,7 +135,7 @@ struct NetworkSetCommand: ClientVerb {
 }
 
 /// `covey network inspect`.
-struct NetworkInspectCommand: ClientVerb {
+private struct NetworkInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show the details of a network.",
         discussion: "Example: covey network inspect default")
@@ -152,7 +152,7 @@ struct NetworkInspectCommand: ClientVerb {
 }
 
 /// `covey network rm`.
-struct NetworkRemoveCommand: ClientVerb {
+private struct NetworkRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete unused networks.",
         discussion: "Example: covey network rm web",

@@ -11,7 +11,7 @@ struct SecretCommand: AsyncParsableCommand {
         ])
 }
 
-struct SecretListCommand: ClientVerb {
+private struct SecretListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List secrets.", discussion: "Example: covey secret ls", aliases: ["list"])
 
@@ -30,7 +30,7 @@ struct SecretListCommand: ClientVerb {
     }
 }
 
-struct SecretCreateCommand: Verb {
+private struct SecretCreateCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "create", abstract: "Create a secret from standard input.",
         discussion: """
@@ -56,7 +56,7 @@ struct SecretCreateCommand: Verb {
     }
 }
 
-struct SecretSetCommand: Verb {
+private struct SecretSetCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "set", abstract: "Replace a secret's value with standard input.",
         discussion: """
@@ -79,7 +79,7 @@ struct SecretSetCommand: Verb {
     }
 }
 
-struct SecretInspectCommand: ClientVerb {
+private struct SecretInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show a secret, without its value.",
         discussion: "Example: covey secret inspect github")
@@ -93,7 +93,7 @@ struct SecretInspectCommand: ClientVerb {
     }
 }
 
-struct SecretRemoveCommand: ClientVerb {
+private struct SecretRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete secrets.",
         discussion: """
@@ -114,7 +114,7 @@ struct SecretRemoveCommand: ClientVerb {
     }
 }
 
-struct SecretRotateKeyCommand: ClientVerb {
+private struct SecretRotateKeyCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rotate-key", abstract: "Encrypt the secrets of all tenants with a new key.",
         discussion: """

@@ -14,7 +14,7 @@ struct ServiceCommand: AsyncParsableCommand {
 }
 
 /// `covey service ls`.
-struct ServiceListCommand: ClientVerb {
+private struct ServiceListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List services.",
         discussion: """
@@ -43,7 +43,7 @@ struct ServiceListCommand: ClientVerb {
 }
 
 /// `covey service inspect`.
-struct ServiceInspectCommand: ClientVerb {
+private struct ServiceInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show a service with its versions and replicas.",
         discussion: "Example: covey service inspect web")
@@ -58,7 +58,7 @@ struct ServiceInspectCommand: ClientVerb {
 }
 
 /// `covey service rm`.
-struct ServiceRemoveCommand: ClientVerb {
+private struct ServiceRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete services and their replicas. Volumes are kept.",
         discussion: "Example: covey service rm web", aliases: ["delete"])

@@ -122,9 +122,5 @@ extension GlobalOptions {
     }
 
     /// With the tenant that a machine's name has.
-    func of(_ host: SSHHost) -> GlobalOptions {
-        var options = self
-        options.tenant = host.tenant ?? tenant
-        return options
-    }
+    func of(_ host: SSHHost) -> GlobalOptions { with(tenant: host.tenant ?? tenant) }
 }

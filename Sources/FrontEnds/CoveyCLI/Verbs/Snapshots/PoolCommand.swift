@@ -14,7 +14,7 @@ struct PoolCommand: AsyncParsableCommand {
 }
 
 /// `covey pool ls`.
-struct PoolListCommand: ClientVerb {
+private struct PoolListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List pools.",
         discussion: """
@@ -39,7 +39,7 @@ struct PoolListCommand: ClientVerb {
 }
 
 /// `covey pool create`.
-struct PoolCreateCommand: ClientVerb {
+private struct PoolCreateCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "create", abstract: "Create a pool of pre-warmed VMs from a snapshot.",
         discussion: """
@@ -73,7 +73,7 @@ struct PoolCreateCommand: ClientVerb {
 }
 
 /// `covey pool set`.
-struct PoolSetCommand: ClientVerb {
+private struct PoolSetCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "set", abstract: "Resize a pool.",
         discussion: "Example: covey pool set ci --size 5")
@@ -93,7 +93,7 @@ struct PoolSetCommand: ClientVerb {
 }
 
 /// `covey pool inspect`.
-struct PoolInspectCommand: ClientVerb {
+private struct PoolInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show the details of a pool.",
         discussion: "Example: covey pool inspect ci")
@@ -110,7 +110,7 @@ struct PoolInspectCommand: ClientVerb {
 }
 
 /// `covey pool rm`.
-struct PoolRemoveCommand: ClientVerb {
+private struct PoolRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete pools and their idle VMs.",
         discussion: "Example: covey pool rm ci", aliases: ["delete"])

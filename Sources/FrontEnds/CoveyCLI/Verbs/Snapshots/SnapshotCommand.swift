@@ -16,7 +16,7 @@ struct SnapshotCommand: AsyncParsableCommand {
 }
 
 /// `covey snapshot ls`.
-struct SnapshotListCommand: ClientVerb {
+private struct SnapshotListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List snapshots.", discussion: "Example: covey snapshot ls", aliases: ["list"])
 
@@ -46,7 +46,7 @@ struct SnapshotListCommand: ClientVerb {
 }
 
 /// `covey snapshot create`.
-struct SnapshotCreateCommand: ClientVerb {
+private struct SnapshotCreateCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "create", abstract: "Take a snapshot of a VM.",
         discussion: """
@@ -155,7 +155,7 @@ struct SnapshotRestoreCommand: ClientVerb {
 }
 
 /// `covey snapshot inspect`.
-struct SnapshotInspectCommand: ClientVerb {
+private struct SnapshotInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show the details of a snapshot.",
         discussion: "Example: covey snapshot inspect before-upgrade")
@@ -172,7 +172,7 @@ struct SnapshotInspectCommand: ClientVerb {
 }
 
 /// `covey snapshot schedule`.
-struct SnapshotScheduleCommand: ClientVerb {
+private struct SnapshotScheduleCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "schedule", abstract: "Schedule periodic snapshots of a running VM.",
         discussion: """
@@ -207,7 +207,7 @@ struct SnapshotScheduleCommand: ClientVerb {
 }
 
 /// `covey snapshot rm`.
-struct SnapshotRemoveCommand: ClientVerb {
+private struct SnapshotRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete snapshots. VMs restored from them are not affected.",
         discussion: "Example: covey snapshot rm before-upgrade", aliases: ["delete"])

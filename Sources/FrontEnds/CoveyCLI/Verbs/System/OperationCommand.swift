@@ -14,7 +14,7 @@ struct OperationCommand: AsyncParsableCommand {
 }
 
 /// `covey operation ls`.
-struct OperationListCommand: ClientVerb {
+private struct OperationListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List operations, oldest first.", discussion: "Example: covey operation ls",
         aliases: ["list"])
@@ -34,7 +34,7 @@ struct OperationListCommand: ClientVerb {
 }
 
 /// `covey operation inspect`.
-struct OperationInspectCommand: ClientVerb {
+private struct OperationInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show the details of an operation.",
         discussion: "Example: covey operation inspect -o json 0197a1b2")
@@ -51,7 +51,7 @@ struct OperationInspectCommand: ClientVerb {
 }
 
 /// `covey operation watch`.
-struct OperationWatchCommand: ClientVerb {
+private struct OperationWatchCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "watch", abstract: "Show an operation's progress until it finishes.",
         discussion: "Example: covey operation watch 0197a1b2")
@@ -72,7 +72,7 @@ struct OperationWatchCommand: ClientVerb {
 }
 
 /// `covey operation cancel`.
-struct OperationCancelCommand: ClientVerb {
+private struct OperationCancelCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "cancel", abstract: "Cancel an operation.",
         discussion: "Example: covey operation cancel 0197a1b2")

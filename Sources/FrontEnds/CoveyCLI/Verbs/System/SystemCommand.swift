@@ -14,7 +14,7 @@ struct SystemCommand: AsyncParsableCommand {
 }
 
 /// `covey system df`.
-struct SystemDiskCommand: ClientVerb {
+private struct SystemDiskCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "df", abstract: "Show the node's disk usage.",
         discussion: """

@@ -16,7 +16,7 @@ struct TaskCommand: AsyncParsableCommand {
 }
 
 /// `covey task ls`.
-struct TaskListCommand: Verb {
+private struct TaskListCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List tasks, or those of an array or a schedule.",
         discussion: "Example: covey task ls", aliases: ["list"])
@@ -43,7 +43,7 @@ struct TaskListCommand: Verb {
 }
 
 /// `covey task inspect`.
-struct TaskInspectCommand: Verb {
+private struct TaskInspectCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show a task with its attempts.",
         discussion: "Example: covey task inspect build")
@@ -61,7 +61,7 @@ struct TaskInspectCommand: Verb {
 }
 
 /// `covey task wait`.
-struct TaskWaitCommand: ClientVerb {
+private struct TaskWaitCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "wait", abstract: "Wait until tasks have their results.",
         discussion: """
@@ -106,7 +106,7 @@ struct TaskWaitCommand: ClientVerb {
 }
 
 /// `covey task cancel`.
-struct TaskCancelCommand: ClientVerb {
+private struct TaskCancelCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "cancel", abstract: "End tasks, arrays or schedules.",
         discussion: "Logs are kept.\n\nExample: covey task cancel build")
@@ -126,7 +126,7 @@ struct TaskCancelCommand: ClientVerb {
 }
 
 /// `covey task retry`.
-struct TaskRetryCommand: ClientVerb {
+private struct TaskRetryCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "retry", abstract: "Queue failed or cancelled tasks again.",
         discussion: "Of an array, only the tasks that did not succeed run again.\n\nExample: covey task retry build")
@@ -145,7 +145,7 @@ struct TaskRetryCommand: ClientVerb {
 }
 
 /// `covey task rm`.
-struct TaskRemoveCommand: ClientVerb {
+private struct TaskRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete tasks with their logs and files.",
         discussion: "Example: covey task rm build",

@@ -5,7 +5,7 @@ internal import CoveyModel
 struct MissingVolumes: Sendable {
     static let steps = RunSteps(createsVolumes: true)
 
-    let request: MachineRequest
+    @Boxed var request: MachineRequest
     let quiet: Bool
     var dryRun = false
 

@@ -14,7 +14,7 @@ struct VolumeCommand: AsyncParsableCommand {
 }
 
 /// `covey volume ls`.
-struct VolumeListCommand: ClientVerb {
+private struct VolumeListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List volumes.", discussion: "Example: covey volume ls", aliases: ["list"])
 
@@ -42,7 +42,7 @@ struct VolumeListCommand: ClientVerb {
 }
 
 /// `covey volume create`.
-struct VolumeCreateCommand: ClientVerb {
+private struct VolumeCreateCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "create", abstract: "Create a volume.",
         discussion: """
@@ -77,7 +77,7 @@ struct VolumeCreateCommand: ClientVerb {
 }
 
 /// `covey volume inspect`.
-struct VolumeInspectCommand: ClientVerb {
+private struct VolumeInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show the details of a volume.",
         discussion: "Example: covey volume inspect data")
@@ -94,7 +94,7 @@ struct VolumeInspectCommand: ClientVerb {
 }
 
 /// `covey volume rm`.
-struct VolumeRemoveCommand: ClientVerb {
+private struct VolumeRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete volumes and their data.", discussion: "Example: covey volume rm data",
         aliases: ["delete"])
@@ -114,7 +114,7 @@ struct VolumeRemoveCommand: ClientVerb {
 }
 
 /// `covey volume resize`.
-struct VolumeResizeCommand: ClientVerb {
+private struct VolumeResizeCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "resize", abstract: "Grow a volume.",
         discussion: """
@@ -139,7 +139,7 @@ struct VolumeResizeCommand: ClientVerb {
 }
 
 /// `covey volume snapshot`.
-struct VolumeSnapshotCommand: ClientVerb {
+private struct VolumeSnapshotCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "snapshot", abstract: "Copy a volume.",
         discussion: """

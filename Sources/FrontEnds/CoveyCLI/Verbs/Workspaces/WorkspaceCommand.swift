@@ -56,7 +56,7 @@ struct WorkspaceSettings: Sendable {
 }
 
 /// `covey workspace ls`.
-struct WorkspaceListCommand: ClientVerb {
+private struct WorkspaceListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List workspaces.", discussion: "Example: covey workspace ls", aliases: ["list"])
 
@@ -86,7 +86,7 @@ struct WorkspaceListCommand: ClientVerb {
 }
 
 /// `covey workspace diff`.
-struct WorkspaceDiffCommand: ClientVerb {
+private struct WorkspaceDiffCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "diff", abstract: "Show the changes made in a workspace since it was opened.",
         discussion: """
@@ -165,7 +165,7 @@ struct WorkspaceDiffCommand: ClientVerb {
 }
 
 /// `covey workspace credentials`.
-struct WorkspaceCredentialsCommand: Verb {
+private struct WorkspaceCredentialsCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "credentials",
         abstract: "Copy the configured credentials into a workspace again, or remove them.",

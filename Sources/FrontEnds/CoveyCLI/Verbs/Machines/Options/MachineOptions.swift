@@ -1,8 +1,8 @@
 internal import ArgumentParser
 internal import CoveyModel
 
-/// The VM options of `run`, `vm create` and `workspace open`.
-struct MachineOptions: ParsableArguments, Sendable {
+/// The VM options of `run`, `vm create` and `workspace open`. A class for the same reason as ``GlobalOptions``.
+final class MachineOptions: ParsableArguments, @unchecked Sendable {
     @Option(help: "Name of the VM (default: generated).") var name: String?
     @Option(.labels, short: "l", note: "Use KEY=VALUE.") var label: [KeyValue] = []
     @Option(.description) var description: String?
@@ -197,8 +197,8 @@ struct HealthOptions: ParsableArguments, Sendable {
     }
 }
 
-/// The VM options of `vm set`.
-struct MachineChangeOptions: ParsableArguments, Sendable {
+/// The VM options of `vm set`. A class for the same reason as ``GlobalOptions``.
+final class MachineChangeOptions: ParsableArguments, @unchecked Sendable {
     @Option(help: "Kernel for the next boot, or default for the default kernel.") var kernel: String?
     @Option(.cpus) var cpus: Int?
     @Option(.memory, short: "m") var memory: ByteCount?
