@@ -64,6 +64,7 @@ struct DaemonCommand: AsyncParsableCommand {
         let logger = Logger(label: "covey")
         // Files say their mode themselves, and images are built from files that others may read.
         umask(0o022)
+        Self.raiseOpenFileLimit()
         let pool = BlockingPool("covey-configuration")
         let keeper = ConfigurationKeeper(
             ConfigurationReading(resolved), read: { try await pool.run { ConfigurationReading(try load()) } },
@@ -71,6 +72,15 @@ struct DaemonCommand: AsyncParsableCommand {
         let daemon = Daemon(settings, logger: logger, log: log, configuration: keeper)
         if prepare { return print(try await daemon.prepare()) }
         if try await daemon.run() == .restart { try Self.restart() }
+    }
+
+    /// A shell's soft limit of 1,024 would be enough for about 50 VMs. `covey doctor` checks the hard limit.
+    private static func raiseOpenFileLimit() {
+        let resource = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)
+        var limit = rlimit()
+        guard getrlimit(resource, &limit) == 0 else { return }
+        limit.rlim_cur = limit.rlim_max
+        setrlimit(resource, &limit)
     }
 
     /// Replaces this process with a new daemon. Its pid stays, so a service manager notices nothing.
