@@ -98,7 +98,7 @@ import Testing
 
     @Test("a socket may be bound to an address that no link has yet, and to a link alone")
     func options() throws {
-        let absent = try endpoint("192.0.2.1")
+        let absent = try endpoint("203.0.113.201")
         let error = #expect(throws: SystemError.self) { _ = try bindUDP(absent) }
         #expect(error?.isErrno(99) == true)
         let bound = try bindUDP(absent, BindOptions(mayBeAbsent: true))

@@ -21,7 +21,9 @@ class Workstation(Host):
 
     def __init__(self, switch, root):
         super().__init__(switch, "a", root)
-        # The component suites put file systems on loop devices.
+        # The component suites mount FUSE, put file systems on loop devices, and make one of those fail.
+        self.sh("mount --bind /sys/fs/ext4 /sys/fs/ext4; mount -o remount,bind,rw /sys/fs/ext4")
+        self.sh("mknod /dev/fuse c 10 229")
         self.sh("mknod /dev/loop-control c 10 237; for n in $(seq 0 63); do mknod /dev/loop$n b 7 $n; done")
         self.sh("apt-get update && apt-get install -y --no-install-recommends sudo; useradd -m -s /bin/bash dev")
         self.write("/etc/sudoers.d/dev", "dev ALL=(ALL:ALL) NOPASSWD: ALL\n")
