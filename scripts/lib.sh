@@ -68,10 +68,11 @@ need_root() {
     exec sudo --set-home ${kept[0]:+"--preserve-env=${kept[*]}"} env "PATH=$PATH" "$PWD/$(basename "$0")" "$@"
 }
 
-# Gives what root has built in the checkout to the user who called sudo.
+# Gives what root has written in the checkout to the user who called sudo. `git diff` rewrites the index.
 return_build_products() {
     [ -n "${SUDO_UID:-}" ] && [ "$(stat -c %u .)" = "$SUDO_UID" ] || return 0
     find . -name .git -prune -o \( -name '.build*' -o -name __pycache__ \) -prune -exec chown -hR "$SUDO_UID:${SUDO_GID:-0}" {} +
+    [ ! -f .git/index ] || chown -h "$SUDO_UID:${SUDO_GID:-0}" .git/index
 }
 
 # Prints a FIELD of df for a DIRECTORY that need not exist yet. Sizes are in MiB.
