@@ -35,20 +35,29 @@ enter_build_directory() {
     # SwiftPM notices changed flags and dependencies itself.
     toolchain=$(describe_toolchain)
     [ "$(cat "$directory/.toolchain" 2>/dev/null)" = "$toolchain" ] || rm -rf "$directory"/.build*
-    rsync --recursive --links --checksum --delete --relative Package.swift Sources Tests Benchmarks/covey-bench "$directory/"
+    rsync --recursive --links --checksum --delete --relative Sources Tests Benchmarks/covey-bench "$directory/"
     cd "$directory" || exit
     echo "$toolchain" >.toolchain
+}
+
+# Copies the checkout's manifest to the current directory, with the values of the variables that it reads.
+write_manifest() {
+    local name manifest values=""
+    for name in COVEY_{COMMIT,COVERAGE,KEEP_PACKAGES,ONLY,STATIC_RUNTIME}; do
+        [ -z "${!name+set}" ] || values+="\"$name\": \"${!name//[^[:alnum:].,_+~-]/_}\", "
+    done
+    manifest=$(sed "s/Context\.environment/([$values] as [String: String])/g" "$checkout/Package.swift")
+    [ "$(cat Package.swift 2>/dev/null)" = "$manifest" ] || printf '%s\n' "$manifest" >Package.swift
 }
 
 # Runs `swift build` under scripts/watch-build.
 #
 #   swift_build SCRATCH_DIRECTORY ARGUMENT…
 swift_build() {
-    local name environment=(-u LLVM_PROFILE_FILE -u SWIFT_DETERMINISTIC_HASHING)
-    # SwiftPM compiles every package's manifest again if any variable has changed, such as the seed of a test run.
-    for name in "${!COVEY_@}"; do
-        case ${name#COVEY_} in COMMIT | COVERAGE | KEEP_PACKAGES | ONLY | STATIC_RUNTIME) ;; *) environment+=(-u "$name") ;; esac
-    done
+    local name environment=(-u LLVM_PROFILE_FILE -u SWIFT_DETERMINISTIC_HASHING -u SUDO_COMMAND)
+    # If any variable has changed, SwiftPM compiles the manifests of all packages again, for half a minute.
+    for name in "${!COVEY_@}"; do environment+=(-u "$name"); done
+    write_manifest
     "$checkout/scripts/watch-build" "$checkout" "$1" env "${environment[@]}" swift build "${@:2}"
 }
 

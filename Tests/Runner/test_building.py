@@ -23,6 +23,26 @@ class Scratch(unittest.TestCase):
         os.utime(path, (time, time))
 
 
+class ManifestTests(Scratch):
+    def write(self, **variables):
+        (self.scratch / "copy").mkdir(exist_ok=True)
+        (self.scratch / "Package.swift").write_text('let only = Context.environment["COVEY_ONLY"]\n')
+        environment = {"PATH": os.environ["PATH"], "checkout": str(self.scratch), **variables}
+        script = f". {SCRIPTS}/cache.sh && write_manifest"
+        subprocess.run(["bash", "-c", script], cwd=self.scratch / "copy", env=environment, check=True)
+        return self.scratch / "copy/Package.swift"
+
+    def test_the_copy_has_the_values_and_none_of_them_becomes_code(self):
+        text = self.write(COVEY_COMMIT='a"/&\\(b)', COVEY_ONLY="covey,covey-guard", COVEY_SEED="1").read_text()
+        values = '["COVEY_COMMIT": "a_____b_", "COVEY_ONLY": "covey,covey-guard", ]'
+        self.assertEqual(text, f'let only = ({values} as [String: String])["COVEY_ONLY"]\n')
+
+    def test_an_unchanged_copy_keeps_its_time(self):
+        self.touch(self.write(COVEY_ONLY="covey"), 1)
+        self.assertEqual(self.write(COVEY_ONLY="covey").stat().st_mtime, 1)
+        self.assertGreater(self.write(COVEY_ONLY="CoveyNode").stat().st_mtime, 1)
+
+
 class ProgressTests(Scratch):
     WEIGHTS = (("CLibrary", 20), ("Model", 20), ("Node", 60), ("NodeTests", 500))
 
