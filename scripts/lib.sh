@@ -58,6 +58,8 @@ need_root() {
     for directory in /usr/local/sbin /usr/sbin /sbin; do
         case :$PATH: in *:$directory:*) ;; *) PATH+=:$directory ;; esac
     done
+    # A login may allow the group to write, or nobody else to read. VMMs run as other users.
+    umask 022
     [ "$(id -u)" = 0 ] && return
     command -v sudo >/dev/null || fail "this needs root" "run it as root, or install sudo"
     # Values may hold passwords, so only names go into the arguments, which sudo logs. sudo-rs needs the list.

@@ -72,7 +72,10 @@ class Workstation(Host):
                 self.link_tree(mirror, mirror)
 
     def cpu_seconds(self):
-        return int(re.search(r"usage_usec (\d+)", (self.cgroup / "cpu.stat").read_text())[1]) // 10**6
+        """Of the host's services, and of the shells that have ended, which run outside its cgroup."""
+        services = int(re.search(r"usage_usec (\d+)", (self.cgroup / "cpu.stat").read_text())[1]) / 10**6
+        times = os.times()
+        return round(services + times.children_user + times.children_system)
 
     def as_user(self, line):
         """Runs a line in a login shell, and returns its output. Prints what it cost."""
