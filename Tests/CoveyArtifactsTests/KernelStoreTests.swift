@@ -54,9 +54,17 @@ struct KernelStoreTests {
         let isModular = kernel.release.hasPrefix("6.1.")
         #expect(names.contains("virtio_mmio") && names.contains("virtio_blk"))
         for (earlier, later) in [
-            ("virtio_ring", "virtio"), ("virtio", "virtio_mmio"), ("virtio", "virtio_blk"),
+            ("virtio_ring", "virtio_blk"), ("virtio", "virtio_mmio"), ("virtio", "virtio_blk"),
             ("virtio", "virtio_console"),
         ] where isModular { #expect(try position(earlier) < position(later), "\(earlier) before \(later)") }
+        // What a module needs differs between updates of one kernel series, so its own `.modinfo` decides.
+        for (path, name) in zip(list, names) {
+            let strings = (found[String(path.dropFirst())] ?? []).split(separator: 0)
+            let depends = try #require(strings.first { $0.starts(with: "depends=".utf8) }, "\(name)")
+            for needed in String(decoding: depends.dropFirst(8), as: UTF8.self).split(separator: ",") {
+                #expect(try position(String(needed)) < position(name), "\(needed) before \(name)")
+            }
+        }
         #expect(!names.contains("ext4"), "ext4 is built in")
         #expect(!names.contains("virtio_net"), "the boot does not wait for what it does not need")
         let network = String(decoding: found["covey/network"] ?? [], as: UTF8.self).split(separator: "\n")
