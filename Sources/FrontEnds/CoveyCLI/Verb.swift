@@ -6,7 +6,8 @@ internal import Glibc
 
 /// What every verb takes.
 ///
-/// A class, because each verb that held these fields would get its own code to copy them. Only parsing changes it.
+/// A class, because each verb that held these fields would get its own code to copy them.
+/// Its `Sendable` is unchecked because the parser needs `var`s. They are set only by parsing, before it is shared.
 final class GlobalOptions: ParsableArguments, @unchecked Sendable {
     @Option(name: .shortAndLong, help: "Output format.")
     var output: OutputFormat = .table

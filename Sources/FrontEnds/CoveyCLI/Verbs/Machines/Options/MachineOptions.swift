@@ -2,6 +2,7 @@ internal import ArgumentParser
 internal import CoveyModel
 
 /// The VM options of `run`, `vm create` and `workspace open`. A class for the same reason as ``GlobalOptions``.
+/// Its `Sendable` is unchecked because the parser needs `var`s. They are set only by parsing, before it is shared.
 final class MachineOptions: ParsableArguments, @unchecked Sendable {
     @Option(help: "Name of the VM (default: generated).") var name: String?
     @Option(.labels, short: "l", note: "Use KEY=VALUE.") var label: [KeyValue] = []
@@ -198,6 +199,7 @@ struct HealthOptions: ParsableArguments, Sendable {
 }
 
 /// The VM options of `vm set`. A class for the same reason as ``GlobalOptions``.
+/// Its `Sendable` is unchecked because the parser needs `var`s. They are set only by parsing, before it is shared.
 final class MachineChangeOptions: ParsableArguments, @unchecked Sendable {
     @Option(help: "Kernel for the next boot, or default for the default kernel.") var kernel: String?
     @Option(.cpus) var cpus: Int?
