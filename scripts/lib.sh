@@ -91,17 +91,14 @@ need_space() {
     [ "$free" -ge "$2" ] || fail "$3 needs $2 MiB in $1, and $free MiB are free" "free some space, or $4"
 }
 
-# Debian 13 keeps /tmp in memory, and the tests put the disks of VMs there. This continues in a mount namespace whose /tmp
-# is in the cache, unless that would hide something that the tests need.
+# Debian 13 keeps /tmp in memory, and the tests put the disks of VMs there. This continues with a /tmp in the cache.
 need_tmp_on_disk() {
-    local needed
-    [ "$(file_system fstype /tmp)" = tmpfs ] && [ "$(file_system fstype "$cache")" != tmpfs ] || return 0
-    for needed in "$(pwd -P)" "$(command -v swift)" "${TMPDIR:-}" "${COVEY_BUILD:-}" "${COVEY_PREVIOUS:-}"; do
-        case $needed in /tmp/*) return ;; esac
+    local directory
+    [ "$(file_system fstype /tmp)" = tmpfs ] && [ "$(pwd -P)" != /tmp ] || return 0
+    for directory in "$cache/tmp" /var/cache/covey-build/tmp; do
+        [ "$(file_system fstype "$directory")" = tmpfs ] || exec scripts/replace-tmp "$directory" "$PWD/$(basename "$0")" "$@"
     done
-    install -d -m 1777 "$cache/tmp"
-    # shellcheck disable=SC2016
-    exec unshare --mount --propagation slave sh -c 'mount --bind "$0" /tmp && exec "$@"' "$cache/tmp" "$PWD/$(basename "$0")" "$@"
+    fail "/tmp and $cache are in memory, and the tests need a disk" "set COVEY_CACHE to a directory on one"
 }
 
 # Prints the MiB that the dependencies' sources and the objects of the programs and tests will still take.
