@@ -60,6 +60,19 @@ import Testing
         for command in commands { #expect(command.faults == [], "\(command.commandName)") }
     }
 
+    // Reading a field that was neither parsed nor assigned stops the program.
+    @Test("global options that are made or copied without the parser have every field")
+    func globalOptions() throws {
+        func fields(_ options: GlobalOptions) -> [String] { Mirror(reflecting: options).children.map { "\($0.value)" } }
+        let defaults = fields(try GlobalOptions.parse([]))
+        #expect(fields(.unparsed()) == defaults)
+
+        let line = ["-o", "json", "-q", "--host", "unix:/s", "--no-color", "-v"]
+        let changed = fields(try GlobalOptions.parse(line + ["--tenant", "team"]))
+        #expect(zip(defaults, changed).allSatisfy { $0 != $1 }, "the line must set every option")
+        #expect(fields(try GlobalOptions.parse(line).with(tenant: "team")) == changed)
+    }
+
     @Test("long help screens are grouped by topic")
     func groups() {
         #expect(RootCommand.helpMessage().contains("RESOURCE SUBCOMMANDS:"))

@@ -142,6 +142,14 @@ class FirstMinuteTests(Sandbox):
         error = self.check("-t", "tmpfs", "-o", "size=100m", "tmpfs", self.directory / "cache")
         self.assertRegex(error, r"error: the build needs \d+ MiB in \S+/cache, and 100 MiB are free\nhint: .*COVEY_CACHE")
 
+    def test_a_small_disk_is_refused_before_a_package_is_read(self):
+        root = self.directory / "root"
+        root.mkdir()
+        script = 'mount -t tmpfs -o size=100m tmpfs "$1" && COVEY_ROOT=$1 exec "$0" --package missing.deb'
+        result = self.run_command("unshare", "--mount", "sh", "-c", script, SCRIPTS.parent / "quickstart", root)
+        self.assertEqual(result.returncode, 1, result)
+        self.assertRegex(result.stderr, r"error: a first run needs \d+ MiB .* 100 MiB are free\nhint: .*COVEY_ROOT")
+
     def test_too_little_memory_is_refused(self):
         memory = self.directory / "meminfo"
         memory.write_text("MemTotal: 524288 kB\nSwapTotal: 262144 kB\n")
