@@ -61,6 +61,18 @@ class SessionTests(Checkout):
                 self.session().run_stages(self.gate, checks=True, quickstart=True)
             self.assertEqual(self.events, stages[:last])
 
+    def test_a_high_cost_gets_a_warning_unless_the_run_built_a_fixture(self):
+        self.enterContext(mock.patch.dict(os.environ, COVEY_FIXTURES=".build-test/fixtures"))
+        self.enterContext(mock.patch.object(costs, "calibrate", lambda: costs.REFERENCE_SECONDS))
+        costs.write({"CoveyModelTests": costs.Record(1, 1, 0, 1)})
+        for warns in (False, True):
+            session = self.session()
+            session.run_jobs("all", self.gate)
+            self.write(".build-test/fixtures/kernel/package")
+            with contextlib.redirect_stdout(io.StringIO()) as output:
+                session.summarize(compares_costs=True)
+            self.assertEqual("warning: CoveyModelTests cost 20 CPU s" in output.getvalue(), warns)
+
     def test_a_failure_is_remembered_until_that_test_passes(self):
         test = "CoveyMachineTests.RunTests/works()"
         self.failing = {test}

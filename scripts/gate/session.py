@@ -15,11 +15,17 @@ from gate.slots import Result
 from gate.soak import tests_of
 
 
+def kept_fixtures() -> set[Path]:
+    directory = os.environ.get("COVEY_FIXTURES")
+    return set(Path(directory).glob("*")) if directory else set()
+
+
 class Session:
     def __init__(self, options: argparse.Namespace, directory: Path) -> None:
         self.options = options
         self.prepare = Preparation(directory)
         self.results: list[Result] = []
+        self.earlier_fixtures = kept_fixtures()
 
     def run_stages(self, jobs: list[Job], checks: bool, quickstart: bool) -> None:
         """`checks` adds the static checks and those of the interfaces. `quickstart` installs the programs with it."""
@@ -128,7 +134,8 @@ class Session:
         # CI may keep only the end of the output.
         if summaries := [result.summary for result in self.results if result.failed]:
             print("Failed suites (./test --failed repeats their failures):", *summaries, sep="\n")
-        if compares_costs:
+        # The recorded costs do not include building a fixture.
+        if compares_costs and kept_fixtures() <= self.earlier_fixtures:
             recorded = costs.read()
             for name, cost in self.measured_costs().items():
                 if name in recorded and cost.cpu_seconds > recorded[name].cpu_seconds * 1.5 + 10:
