@@ -99,6 +99,8 @@ class Session:
             seconds_left -= seconds
             if not passed:
                 failed.append(name)
+            elif name == soak.FRESH_HOST and "COVEY_FRESH_HOST" in os.environ:
+                print(f"{name} passed, but is recorded only for its default release of Debian")
             elif impact.select(uncommitted, tests_of(jobs)):
                 print(f"{name} passed, but is not recorded: uncommitted changes affect it")
             else:
