@@ -18,18 +18,9 @@ extension LayeredDisks.Stack {
             kept.append(layer)
             index += 1
             guard layer.format == .qcow2, let below = try OverlayDisks.below(layer.path) else { continue }
-            index = layers[index...].firstIndex(where: { $0.path == below }) ?? index
+            index = layers[index...].firstIndex(where: { RootDisk.backing(below, is: $0.path) }) ?? index
         }
         return LayeredDisks.Stack(own: own, layers: kept)
-    }
-}
-
-extension OverlayDisks {
-    /// What a qcow2 file says that it stands on; nil where it says nothing. Blocks.
-    fileprivate static func below(_ path: String) throws -> String? {
-        let file = try openFile(path, [.readOnly, .noFollow])
-        let head = try readSome(file.raw, limit: 4096) ?? []
-        return head.withUnsafeBytes { Qcow2Overlay(header: $0)?.backing }
     }
 }
 

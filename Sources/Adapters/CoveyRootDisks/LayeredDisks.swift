@@ -36,7 +36,7 @@ struct LayeredDisks: Sendable {
         /// Reads a list; nil for anything else.
         init?(_ text: String) {
             let lines = text.split(separator: "\n").map { String($0) }
-            guard let own = lines.first, own.hasPrefix("/"), lines.count > 1 else { return nil }
+            guard let own = lines.first, own.hasPrefix("/"), lines.count > 1, text.hasSuffix("\n") else { return nil }
             self.own = own
             layers = []
             for line in lines.dropFirst() {
@@ -46,6 +46,24 @@ struct LayeredDisks: Sendable {
                 }
                 layers.append(Layer(path: words[1], format: format))
             }
+        }
+
+        /// The same files for a list that is in `directory`.
+        ///
+        /// A list has absolute paths, but the root may have moved since, or the disk's directory may have been renamed.
+        /// So each path counts relative to the directory of the overlay, which is always beside the list.
+        func located(in directory: String) -> Stack {
+            func locate(_ file: String) -> String {
+                var recorded = parentFolder(own)
+                var actual = directory
+                while !file.hasPrefix("\(recorded)/") {
+                    guard recorded != "/" else { return file }
+                    recorded = parentFolder(recorded)
+                    actual = parentFolder(actual)
+                }
+                return actual + file.dropFirst(recorded.count)
+            }
+            return Stack(own: locate(own), layers: layers.map { Layer(path: locate($0.path), format: $0.format) })
         }
 
         /// The disk, over an image.
@@ -69,7 +87,7 @@ struct LayeredDisks: Sendable {
         guard let stack = Stack(try readText(list)) else {
             throw CoveyError(.corrupt, "\(list) cannot be read", remedy: "delete the VM and create it again")
         }
-        return stack
+        return stack.located(in: parentFolder(path))
     }
 
     /// What a disk stands on; nil where it has no layers.
@@ -96,6 +114,7 @@ struct LayeredDisks: Sendable {
             guard let present = try OverlayDisks.present(stack.own, over: below.path, ofAtLeast: image.size) else {
                 throw CoveyError(.corrupt, "\(stack.own) is missing", remedy: "delete the VM and create it again")
             }
+            try stack.checkIsWhole(over: image, list: LayeredDisks.list(path))
             if let growth = try DiskSize.growth(from: present.size.bytes, to: size, over: image) {
                 try OverlayDisks.grow(stack.own, present, to: growth)
             }
@@ -192,15 +211,20 @@ struct LayeredDisks: Sendable {
     /// Removes a disk, and what was half-made of it; its layers stay. Idempotent.
     func remove(at path: String) async throws {
         try await pool.run { @Sendable () throws in
-            let folder = parentFolder(path)
-            guard fileExists(folder) else { return }
+            guard fileExists(parentFolder(path)) else { return }
             try removeFile(LayeredDisks.list(path))
-            let begin = "\(path.dropFirst(folder.count + 1))."
-            for name in try listFolder(folder) where name.hasPrefix(begin) {
-                // A number between the disk's name and the extension: an overlay of a layered disk.
-                let number = name.dropFirst(begin.count).prefix { $0.isNumber }
-                if !number.isEmpty, name == "\(begin)\(number).qcow2" { try removeFile("\(folder)/\(name)") }
-            }
+            for overlay in try LayeredDisks.overlays(of: path) { try removeFile(overlay) }
+        }
+    }
+
+    /// The files `PATH.NUMBER.qcow2`: a layered disk's overlay, and those that an interrupted change has left. Blocks.
+    static func overlays(of path: String) throws -> [String] {
+        let directory = parentFolder(path)
+        guard fileExists(directory) else { return [] }
+        let prefix = "\(path.dropFirst(directory.count + 1))."
+        return try listFolder(directory).compactMap { name in
+            let number = name.dropFirst(prefix.count).prefix { $0.isNumber }
+            return !number.isEmpty && name == "\(prefix)\(number).qcow2" ? "\(directory)/\(name)" : nil
         }
     }
 }

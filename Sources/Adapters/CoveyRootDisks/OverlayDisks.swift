@@ -82,10 +82,17 @@ package struct OverlayDisks: RootDiskStore {
         let file = try openFile(path, [.readOnly, .noFollow])
         let head = try readSome(file.raw, limit: 4096) ?? []
         if head.isEmpty { return nil }
-        guard let found = head.withUnsafeBytes({ Qcow2Overlay(header: $0) }), found.backing == below,
-            found.size >= size
+        guard let found = head.withUnsafeBytes({ Qcow2Overlay(header: $0) }), found.size >= size,
+            RootDisk.backing(found.backing, is: below)
         else { throw DiskSize.otherDisk }
         return found
+    }
+
+    /// The backing file in a qcow2 file's header; nil if it has none. Blocks.
+    static func below(_ path: String) throws -> String? {
+        let file = try openFile(path, [.readOnly, .noFollow])
+        let head = try readSome(file.raw, limit: 4096) ?? []
+        return head.withUnsafeBytes { Qcow2Overlay(header: $0)?.backing }
     }
 
     static func grow(_ path: String, _ overlay: Qcow2Overlay, to size: Int64) throws {

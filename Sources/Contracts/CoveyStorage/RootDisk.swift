@@ -32,6 +32,13 @@ package struct RootDisk: Hashable, Codable, Sendable {
         self.between = between
         self.isDevice = isDevice
     }
+
+    /// Whether a qcow2 header's backing file is the image or layer at `path`.
+    ///
+    /// A header keeps the path that the root had when it was written. The last two components have the file's id.
+    package static func backing(_ recorded: String, is path: String) -> Bool {
+        recorded.split(separator: "/").suffix(2) == path.split(separator: "/").suffix(2)
+    }
 }
 
 /// Copy-on-write disks over an image. A disk is named by a path without an extension, below which its store puts
@@ -134,6 +141,14 @@ package protocol LayeringDiskStore: RootDiskStore {
 
     /// The layers that a disk stands on, without their extensions; none where it has none.
     func layers(at path: String) async throws -> [String]
+
+    /// The layers in `directory` that a disk may need, by their names without extensions. Unlike ``layers(at:)``, it
+    /// also has those that a damaged or missing list leaves out.
+    func referencedLayers(at path: String, in directory: String) async throws -> Set<String>
+
+    /// Checks that none of the files of a disk that nobody writes to is missing or truncated. It reads only metadata.
+    /// Errors: ``ErrorCode/corrupt``.
+    func verify(at path: String, over image: StoredImage) async throws
 
     /// Removes a layer; idempotent. No disk may stand on it.
     func dropLayer(_ layer: String) async throws

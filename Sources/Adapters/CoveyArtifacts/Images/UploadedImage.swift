@@ -207,7 +207,8 @@ struct UploadedImage {
         let head = try readSome(opened.raw, limit: 4096) ?? []
         return try head.withUnsafeBytes { head in
             let header = try Qcow2Header(head, subject: "the disk of vm \(vm)")
-            guard !header.hasDataFile, !header.isEncrypted, let named = Qcow2Header.backing(head), below.contains(named)
+            guard !header.hasDataFile, !header.isEncrypted, let named = Qcow2Header.backing(head),
+                below.contains(where: { RootDisk.backing(named, is: $0) })
             else {
                 throw CoveyError(.corrupt, "the disk of vm \(vm) is not based on its image")
             }

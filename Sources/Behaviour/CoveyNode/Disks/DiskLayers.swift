@@ -76,6 +76,11 @@ final class DiskLayers: Sendable {
         }
     }
 
+    /// Checks the files of a snapshot's disk. Errors: ``ErrorCode/corrupt``.
+    func verify(_ snapshot: TemplateID, over image: StoredImage) async throws {
+        try await disks?.verify(at: node.layout.snapshotDisk(snapshot), over: image)
+    }
+
     /// Creates a VM's disk from that of a snapshot or template.
     func share(_ template: TemplateID, with id: MachineID, over image: StoredImage) async throws {
         let layout = node.layout
@@ -140,11 +145,11 @@ final class DiskLayers: Sendable {
             paths += snapshots.compactMap { TemplateID($0) }.map(layout.snapshotDisk)
             var used: Set<String> = []
             do {
-                for path in paths { used.formUnion(try await disks.layers(at: path)) }
+                for path in paths { used.formUnion(try await disks.referencedLayers(at: path, in: layout.layers)) }
             } catch let error where !(error is CancellationError) {
                 return node.logger.error("cannot collect unused disk layers", metadata: ["error": "\(error)"])
             }
-            for name in present.sorted() where !used.contains("\(layout.layers)/\(name)") {
+            for name in present.sorted() where !used.contains(name) {
                 try await disks.dropLayer("\(layout.layers)/\(name)")
             }
         }

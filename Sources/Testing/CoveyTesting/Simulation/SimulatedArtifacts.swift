@@ -174,6 +174,12 @@ package struct SimulatedArtifacts: ImageLibrary, KernelLibrary, LayeringDiskStor
         return try readText("\(path).layers").split(separator: "\n").map { String($0) }
     }
 
+    package func referencedLayers(at path: String, in directory: String) async throws -> Set<String> {
+        Set(try await layers(at: path).map { String($0.dropFirst(directory.count + 1)) })
+    }
+
+    package func verify(at path: String, over image: StoredImage) async throws { try host.check("verify") }
+
     package func dropLayer(_ layer: String) async throws { try removeFile("\(layer).raw") }
 
     package func depth(at path: String) async throws -> Int { try await needed(path).count }
