@@ -193,6 +193,29 @@ private struct Database: Sendable {
         }
     }
 
+    @Test("a damaged snapshot overwrites no disk, and starts no new VM", arguments: ["truncated", "missing", "root"])
+    func damaged(_ damage: String) async throws {
+        try await Database.with { db in
+            let snapshot = try await db.take()
+            try await db.stop()
+            let wal = try #require(db.mounts[1].volumeID)
+            let file = "\(db.rig.layout.snapshotVolumes(snapshot.metadata.id.template))/\(CopyName.volume(wal))"
+            switch damage {
+            case "truncated": try writeFileAtomically(file, Array("old".utf8))
+            case "missing": try removeFile(file)
+            default: db.rig.host.fail("verify", with: CoveyError(.corrupt, "a layer is truncated"))
+            }
+            let error = try await db.rig.wait(db.revert(to: snapshot)).status.error
+            #expect(error?.code == .corrupt, "\(error as Any)")
+            #expect(error?.message.contains(damage == "root" ? "a layer" : "its copy of volume wal") == true)
+            try await db.rig.complete(db.rig.want(db.id, .startMachine) { $0.wantStart(cold: false) })
+            #expect(try db.read() == ["new", "new"])
+            guard damage != "root" else { return }
+            let copy = try await db.restore(snapshot, as: "copy")
+            #expect(try await db.rig.wait(copy.operation).status.error?.code == .corrupt)
+        }
+    }
+
     @Test("a revert that cannot stage its volumes changes no disk", arguments: ["full", "detached"])
     func unstaged(cause: String) async throws {
         try await Database.with { db in

@@ -22,6 +22,7 @@ struct RestoredVolumes: Sendable {
             if !machine.spec.volumeIDs.contains(id) { hasChanged = true }
             guard volume.status.state.isAwaited else { continue }
             try vm.faults.reach("restore.volume")
+            try await snapshots.verify(snapshot)
             try await fill(id, from: snapshots.volumes.path(copy.id, in: template))
         }
         try await vm.pool.run { try removeFile(staged) }

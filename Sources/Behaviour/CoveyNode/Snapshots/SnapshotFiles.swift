@@ -89,6 +89,21 @@ final class SnapshotFiles: Sendable {
         try node.faults.reach("snapshot.secured")
     }
 
+    /// Checks that no file of a snapshot's volumes is missing or truncated, nor of its root disk if `image` is given.
+    /// Errors: ``ErrorCode/corrupt``.
+    func verify(_ snapshot: Snapshot, diskOver image: StoredImage? = nil) async throws {
+        do {
+            try await volumes.verify(snapshot)
+            if let image { try await layers.verify(snapshot.metadata.id.template, over: image) }
+        } catch let error as CoveyError where error.code == .corrupt {
+            let name = snapshot.metadata.name
+            throw CoveyError(
+                .corrupt, "snapshot \(name) is damaged: \(error.message)",
+                remedy: "nothing was overwritten; use another snapshot or a backup",
+                resource: ResourceReference("snapshot", name))
+        }
+    }
+
     /// Removes a snapshot unless it is complete. Idempotent.
     func abandon(_ template: TemplateID) async throws {
         guard let snapshot = try await snapshot(template), snapshot.status.state.isAwaited else { return }

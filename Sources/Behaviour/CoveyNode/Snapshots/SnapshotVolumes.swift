@@ -66,6 +66,20 @@ struct SnapshotVolumes: Sendable {
         }
     }
 
+    /// Checks that a snapshot's copies have the sizes at which they were taken. Errors: ``ErrorCode/corrupt``.
+    func verify(_ snapshot: Snapshot) async throws {
+        try await node.pool.run {
+            for copy in snapshot.status.volumes {
+                let file = path(copy.id, in: snapshot.metadata.id.template)
+                let subject = "its copy of volume \(copy.name), \(file),"
+                guard fileExists(file) else { throw CoveyError(.corrupt, "\(subject) is missing") }
+                let size = try FileFacts(file).size
+                guard size != copy.size.bytes else { continue }
+                throw CoveyError(.corrupt, "\(subject) has \(size) bytes instead of \(copy.size.bytes)")
+            }
+        }
+    }
+
     /// Links a snapshot's copies into a directory, for an export or a transfer.
     func link(_ snapshot: Snapshot, into directory: String) async throws {
         try await node.pool.run {

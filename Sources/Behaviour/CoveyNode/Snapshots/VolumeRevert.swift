@@ -27,13 +27,18 @@ struct VolumeRevert: Sendable {
         return snapshot
     }
 
-    /// Finishes an interrupted revert, and carries out the VM's pending one if its snapshot has volumes.
-    func run(_ machine: VirtualMachine) async throws {
+    /// Finishes an interrupted revert. Verifies the snapshot of the VM's pending one, and carries that out if the snapshot
+    /// has volumes.
+    func run(_ machine: VirtualMachine, over image: StoredImage) async throws {
         try await finish()
         guard machine.beginsAsCopy, machine.isItsOwnOrigin, let template = machine.spec.origin?.template,
-            let snapshot = try await snapshots.snapshot(template), !snapshot.status.volumes.isEmpty
+            let snapshot = try await snapshots.snapshot(template)
         else { return }
-        do { try await stage(snapshot) } catch let error where !error.stopsWorker {
+        do {
+            try await snapshots.verify(snapshot, diskOver: image)
+            if snapshot.status.volumes.isEmpty { return }
+            try await stage(snapshot)
+        } catch let error where !error.stopsWorker {
             let problem = CoveyError.wrapping(error)
             if problem.isOutage { throw problem }
             try await finish()

@@ -105,7 +105,7 @@ final class StartPreparation {
             hasInterfaces: !machine.spec.networks.isEmpty)
         try await vm.pool.run { [checkHost] in try checkHost(needs) }
         try await vm.pool.run { [vm] in try makeFolder(vm.layout.folder(vm.id)) }
-        try await revert.run(machine)
+        try await revert.run(machine, over: image)
         if machine.beginsAsCopy, let origin = machine.spec.origin {
             try await layers.share(origin.template, with: vm.id, over: image)
         }
