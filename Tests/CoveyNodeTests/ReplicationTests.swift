@@ -132,6 +132,18 @@ extension VirtualMachine {
         }
     }
 
+    @Test("a replica with a truncated disk or manifest is sent again", arguments: [true, false])
+    func truncated(isManifest: Bool) async throws {
+        try await Pair.replicated { pair in
+            let first = try await pair.a.repositories.machines.get(pair.id).replica?.copy
+            let file = "\(pair.copy)/\(isManifest ? "copy.json" : CopyName.volume(pair.volume))"
+            try writeFileAtomically(file, Array(try readFile(file).prefix(10)))
+            try await pair.a.repositories.nodes.update(pair.b.node) { $0.metadata.labels["rack"] = "1" }
+            try await pair.wait("it is replaced") { $0.isReplicated && $0.replica != nil && $0.replica?.copy != first }
+            #expect(try FileFacts(file).size > 10)
+        }
+    }
+
     @Test("a check that overlaps the start of a migration keeps the replica")
     func checkDuringMigration() async throws {
         try await Pair.replicated { pair in

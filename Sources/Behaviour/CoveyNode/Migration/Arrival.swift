@@ -58,7 +58,7 @@ struct Arrival {
             let header = move.hasCopy ? try await pool.run { try copy.settle() } : nil
             guard header != nil || !move.hasCopy else {
                 throw CoveyError(
-                    .notFound, "the copy of the VM's disks is missing from \(copy.path)",
+                    .notFound, "the copy of the VM's disks is missing from \(copy.path), or is damaged",
                     remedy: "restore that directory, or delete the VM")
             }
             if state != begun {

@@ -27,18 +27,22 @@ struct StoredCopy: Sendable {
     var live: StoredCopy { StoredCopy(path: "\(path).live") }
     private var next: String { "\(path).next" }
 
-    /// Applies a durable transfer. Returns the header of the complete copy; nil if there is none, or it lacks a file.
+    /// Applies a durable transfer. Returns the header of the complete copy; nil if there is none, or it is damaged.
     func settle() throws -> CopyHeader? {
-        if let manifest = try Self.manifest(in: next) {
-            if manifest.header.base == nil {
-                try remove(path)
-                try check("rename", path) { rename(next, path) }
-            } else if let present = try complete() {
-                for file in manifest.files { try apply(file) }
-                try Self.write(Manifest(header: manifest.header, files: present.files), in: path)
+        guard fileExists(Self.manifestPath(in: next)) else { return try complete()?.header }
+        // Part of a damaged transfer may have been applied. Both stay until a full transfer replaces them.
+        guard let manifest = try Self.intactManifest(in: next) else { return nil }
+        if manifest.header.base == nil {
+            try remove(path)
+            try check("rename", path) { rename(next, path) }
+        } else if let present = try complete() {
+            for file in manifest.files { try apply(file) }
+            let files = present.files.map { old in
+                Manifest.File(name: old.name, size: manifest.files.first { $0.name == old.name }?.size ?? old.size)
             }
-            try remove(next)
+            try Self.write(Manifest(header: manifest.header, files: files), in: path)
         }
+        try remove(next)
         return try complete()?.header
     }
 
@@ -50,10 +54,11 @@ struct StoredCopy: Sendable {
         }
     }
 
-    /// The manifest of the complete copy; nil if there is none, or it lacks a file.
-    func complete() throws -> Manifest? {
-        try Self.manifest(in: path).flatMap { $0.files.allSatisfy { fileExists("\(path)/\($0.name)") } ? $0 : nil }
-    }
+    /// The manifest of the complete copy; nil if there is none, or it is damaged.
+    func complete() throws -> Manifest? { try Self.intactManifest(in: path) }
+
+    /// The digest of the image below the root disk, also of a damaged copy; nil without a readable manifest.
+    func imageDigest() throws -> String? { try Self.manifest(in: path)?.header.imageDigest }
 
     /// Makes what is staged durable, and applies it. Its files must have been synced.
     func commit(_ manifest: Manifest) throws {
@@ -72,7 +77,7 @@ struct StoredCopy: Sendable {
     /// The manifest goes first: without it a directory counts as missing.
     private func remove(_ directory: String) throws {
         if fileExists(directory) {
-            try removeFile("\(directory)/copy.json")
+            try removeFile(Self.manifestPath(in: directory))
             try syncFolder(directory)
             try removeTree(directory)
         }
@@ -93,13 +98,27 @@ struct StoredCopy: Sendable {
         try check("fsync", file.name) { fsync(target.raw) }
     }
 
+    private static func manifestPath(in directory: String) -> String { "\(directory)/copy.json" }
+
+    /// Nil if it is missing or cannot be decoded.
     private static func manifest(in directory: String) throws -> Manifest? {
-        guard fileExists("\(directory)/copy.json") else { return nil }
-        return try JSONDecoder().decode(
-            Manifest.self, from: Data(try readFile("\(directory)/copy.json", limit: 1 << 30)))
+        guard fileExists(manifestPath(in: directory)) else { return nil }
+        let bytes = try readFile(manifestPath(in: directory), limit: 1 << 30)
+        return try? JSONDecoder().decode(Manifest.self, from: Data(bytes))
+    }
+
+    /// Nil also if a file is missing, or a disk is truncated. Release 0.3.0 did not record that a disk had grown.
+    private static func intactManifest(in directory: String) throws -> Manifest? {
+        guard let manifest = try manifest(in: directory) else { return nil }
+        for file in manifest.files {
+            let path = "\(directory)/\(file.name)"
+            guard fileExists(path) else { return nil }
+            if !file.name.hasPrefix(CopyName.files), try FileFacts(path).size < file.size { return nil }
+        }
+        return manifest
     }
 
     private static func write(_ manifest: Manifest, in directory: String) throws {
-        try writeFileAtomically("\(directory)/copy.json", Array(try JSONEncoder().encode(manifest)))
+        try writeFileAtomically(manifestPath(in: directory), Array(try JSONEncoder().encode(manifest)))
     }
 }
