@@ -125,7 +125,7 @@ final class NodeInventory: Sendable {
         if try await !state().retained.contains("\(id)") { try await kernels.remove(id) }
     }
 
-    /// Removes half-made images and kernels, and those that were deleted while the daemon was down.
+    /// Removes half-made images and kernels, and those without a record that are not retained.
     func sweepArtifacts() async throws {
         let needed = try await quarantined([.vm, .snapshot]).compactMap(\.note.backing)
         let recorded = try await repositories.images.list()

@@ -21,7 +21,7 @@ struct StoreChange {
         let hasWaited = try await awaitCorrection()
         let (current, ancestors) = try await repositories.store.lineage()
         let last = try await inventory.state().incarnation
-        guard last != current else { return }
+        guard last != current else { return try await retainForgottenArtifacts() }
         if !ancestors.isEmpty, try await !repositories.nodes.isCluster() {
             try await repositories.restores.correct(try await inventory.items(), of: node.id)
         }
@@ -119,6 +119,29 @@ struct StoreChange {
             guard try await !repositories.nodes.present().union([node.id]).contains(owner) || isMissing else { return }
         }
         try await ReplicaQuarantine(inventory: inventory, disks: disks).take(StoredCopy(path: entry.path), of: id)
+    }
+
+    /// A node deletes the files of its own image or kernel before the record. If only the record is gone, the store
+    /// has lost writes: SQLite silently drops its log from a damaged frame on.
+    private func retainForgottenArtifacts() async throws {
+        let images = try await repositories.images.list().items.map { "\($0.metadata.id)" }
+        let kernels = try await repositories.kernels.list().items.map { "\($0.metadata.id)" }
+        let known = try await inventory.state().retained.union(images + kernels)
+        let entries = try await inventory.entries(.image) + inventory.entries(.kernel)
+        for entry in entries where !known.contains(entry.id) {
+            guard try await inventory.place(of: entry) == .unknown, try await isOwn(entry) else { continue }
+            node.logger.warning(
+                "the store is older than the disks: quarantined data without a record",
+                metadata: ["kind": "\(entry.kind.rawValue)", "path": "\(entry.path)"])
+            try await inventory.change { $0.retained.insert(entry.id) }
+        }
+    }
+
+    /// Notes are written in the background. In a cluster, data without one is a copy that has only just arrived.
+    private func isOwn(_ entry: NodeInventory.Entry) async throws -> Bool {
+        let note = try await node.pool.run { [node] in node.notes.read(entry.kind, entry.id) }
+        guard try await repositories.nodes.isCluster() else { return true }
+        return (note.image?.status.node ?? note.kernel?.status.node) == node.id
     }
 
     /// - Parameter keepingSpares: False for a node that has joined or left a cluster. It drops its copies of other
