@@ -47,3 +47,5 @@ uint64_t covey_file_system_type(int file) {
     struct statfs facts;
     return fstatfs(file, &facts) == 0 ? (uint64_t)facts.f_type & 0xFFFFFFFF : 0;
 }
+
+int covey_sync_file_system(int descriptor) { return (int)syscall(SYS_syncfs, descriptor); }

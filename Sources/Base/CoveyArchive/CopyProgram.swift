@@ -63,6 +63,7 @@ package enum CopyProgram {
                 try packer.pack(path)
             case .unpack(let path, let options):
                 let unpacker = Unpacker(options, from: STDIN_FILENO)
+                unpacker.syncs = true
                 unpacker.onNote = { note in if let bytes = report.note(note) { say(bytes) } }
                 try unpacker.unpack(to: path)
             }

@@ -1,3 +1,4 @@
+internal import CCovey
 internal import CoveyModel
 internal import CoveySystem
 internal import Glibc
@@ -19,6 +20,8 @@ final class FolderWalk {
     private let path: [UInt8]
     private let followsLinks: Bool
     private var steps: [Step] = []
+    /// An open directory of each file system that the walk has reached, by device.
+    private var fileSystems: [UInt64: Int32] = [:]
     /// Links that the archive itself brought.
     private(set) var madeLinks: Set<MadeLink> = []
 
@@ -38,6 +41,7 @@ final class FolderWalk {
 
     deinit {
         for step in steps { close(step.descriptor) }
+        for descriptor in fileSystems.values { close(descriptor) }
         close(base)
     }
 
@@ -58,7 +62,25 @@ final class FolderWalk {
             let opened = try enter(parent, part, Array(parts.prefix(steps.count + 1)))
             steps.append(Step(name: part, descriptor: opened))
         }
-        return steps.last?.descriptor ?? base
+        let folder = steps.last?.descriptor ?? base
+        try noteFileSystem(of: folder, parts)
+        return folder
+    }
+
+    /// Makes all that was written below the folder durable. It leaves other file systems alone, since one may hang.
+    func sync() throws {
+        for descriptor in fileSystems.values where covey_sync_file_system(descriptor) != 0 {
+            throw problem("writing to", path)
+        }
+    }
+
+    private func noteFileSystem(of folder: Int32, _ parts: ArraySlice<[UInt8]>) throws {
+        var facts = stat()
+        guard fstat(folder, &facts) == 0 else { throw problem("writing to", path(Array(parts))) }
+        guard fileSystems[UInt64(facts.st_dev)] == nil else { return }
+        let copy = fcntl(folder, F_DUPFD_CLOEXEC, 3)
+        guard copy >= 0 else { throw problem("writing to", path(Array(parts))) }
+        fileSystems[UInt64(facts.st_dev)] = copy
     }
 
     private func enter(_ parent: Int32, _ name: [UInt8], _ parts: [[UInt8]]) throws -> Int32 {

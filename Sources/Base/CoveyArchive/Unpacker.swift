@@ -56,6 +56,8 @@ package final class Unpacker {
     /// Called with each entry before anything is made of it, and the parts of its name; it may change it, leave it out
     /// (false) or end everything by an error.
     package var onEntry: (inout TarEntry, [[UInt8]]) throws -> Bool = { _, _ in true }
+    /// Whether ``unpack(to:)`` returns only once what it has written is durable.
+    package var syncs = false
     /// Bytes of the archive so far.
     package var position: Int64 { reader.position }
 
@@ -90,6 +92,7 @@ package final class Unpacker {
             try put(entry, path, known)
         }
         if let place { try finish(place) }
+        if syncs { try place?.walk.sync() }
         if place == nil && options.isPlainArchive { _ = try FolderWalk(destination, followsLinks: true) }
     }
 

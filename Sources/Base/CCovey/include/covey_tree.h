@@ -21,4 +21,7 @@ void covey_device_numbers(dev_t device, uint32_t *major, uint32_t *minor);
 // The number of the file system that an open file lies on (linux/magic.h), 0 where it cannot be said.
 uint64_t covey_file_system_type(int file);
 
+// syncfs(2). Returns 0, or -1 with errno.
+int covey_sync_file_system(int descriptor);
+
 #endif

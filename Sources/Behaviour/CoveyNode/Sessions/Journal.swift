@@ -213,6 +213,13 @@ package final class Journal: Sendable {
         return (entries, position)
     }
 
+    /// Makes the journal in a directory durable, but not that directory's own name.
+    static func sync(_ directory: String) throws {
+        guard fileExists(directory) else { return }
+        for name in try listFolder(directory) { try syncIfPresent("\(directory)/\(name)") }
+        try syncFolder(directory)
+    }
+
     /// Closes the file; the next entry opens it again.
     package func close() {
         state.withLock { state in
@@ -303,6 +310,13 @@ package final class Journal: Sendable {
     private static func integer(_ bytes: ArraySlice<UInt8>) -> Int64 {
         bytes.reversed().reduce(0) { $0 << 8 | Int64($1) }
     }
+}
+
+/// Syncs a file or a directory. Blocks.
+func syncIfPresent(_ path: String) throws {
+    guard fileExists(path) else { return }
+    let file = try openFile(path, .readOnly)
+    try check("fsync", path) { fsync(file.raw) }
 }
 
 extension Journal.State {

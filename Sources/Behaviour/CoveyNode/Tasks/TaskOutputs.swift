@@ -54,11 +54,8 @@ package struct TaskOutputs: Sendable {
         try await channels.move(machine, TaskAssignment.exec, to: log)
         try await node.pool.run {
             guard fileExists(log) else { return }
-            for name in try listFolder(log) {
-                let file = try openFile("\(log)/\(name)", .readOnly)
-                try check("fsync", log) { fsync(file.raw) }
-            }
-            for path in [log, directory, parentFolder(directory), node.layout.tasks] { try syncFolder(path) }
+            try Journal.sync(log)
+            for path in [directory, parentFolder(directory), node.layout.tasks] { try syncFolder(path) }
         }
     }
 

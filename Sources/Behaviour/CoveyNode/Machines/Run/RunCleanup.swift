@@ -23,6 +23,7 @@ final class RunCleanup {
 
     /// How long a killed VMM may take to exit.
     static let killLimit = Duration.seconds(20)
+    private static let syncLimit = Duration.seconds(20)
 
     private let vm: MachineContext
     private let hooks: Hooks
@@ -63,6 +64,7 @@ final class RunCleanup {
 
     func finish(_ ended: EndedRun) async throws {
         try vm.faults.reach("end.seen")
+        try await syncLogs()
         let status = try await record(ended).status
         unrecorded = nil
         try vm.faults.reach("end.recorded")
@@ -152,6 +154,25 @@ final class RunCleanup {
             }
         } catch {
             vm.logger.debug("the last output was not recorded", metadata: ["error": "\(error)"])
+        }
+    }
+
+    /// Makes the output durable before the run's end is stored. A task's is synced when it leaves its VM.
+    private func syncLogs() async throws {
+        let spec = try await vm.store.current().spec
+        guard !spec.deleting, !spec.removeWhenStopped, spec.task == nil else { return }
+        let layout = vm.layout
+        let id = vm.id
+        do {
+            try await withDeadline(Self.syncLimit, "syncing the VM's logs") { [pool = vm.pool] in
+                try await pool.run {
+                    try Journal.sync(layout.journal(id, exec: mainExecID))
+                    for path in [layout.console(id), layout.logs(id), layout.folder(id)] { try syncIfPresent(path) }
+                }
+            }
+        } catch let error where !error.stopsWorker {
+            // A full or failing disk must not keep the VM from stopping.
+            vm.logger.warning("cannot sync the VM's logs", metadata: ["error": "\(error)"])
         }
     }
 
