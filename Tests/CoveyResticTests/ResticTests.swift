@@ -69,7 +69,7 @@ struct ResticTests {
             #expect(try listFolder("\(directory)/store/snapshots") + listFolder("\(directory)/store/locks") == [])
 
             try await restic.write(backup, manifest, to: store) { try writeAll($0, data) }
-            let listed = try #require(try await restic.list(store).first)
+            let listed = try #require(try await restic.list(store).backups.first)
             #expect(listed.backup == backup && listed.isComplete)
             // No lock can be written, as in a read-only store.
             try removeTree("\(directory)/store/locks")
@@ -94,6 +94,49 @@ struct ResticTests {
             }
             #expect(damaged?.code == .corrupt, "\(damaged as Any)")
         }
+    }
+
+    @Test("a backup that cannot be deleted keeps its data, and one that cannot be read is reported")
+    func warnings() async throws {
+        try await withDirectory { directory in
+            let restic = Restic(scratch: "\(directory)/scratch")
+            let store = try access("\(directory)/store")
+            _ = try await restic.prepare(store)
+            let (backup, manifest) = try backup()
+            try await restic.write(backup, manifest, to: store) { try writeAll($0, Array("data".utf8)) }
+            let listing = try await restic.list(store)
+            #expect(listing.gap == nil)
+            let stored = try #require(listing.backups.first)
+
+            let snapshots = "\(directory)/store/snapshots"
+            #expect(try ProgramOutput(of: ["/usr/bin/chattr", "+i", snapshots]).text == "")
+            let refusal = await #expect(throws: CoveyError.self) { try await restic.remove([stored], from: store) }
+            #expect(try ProgramOutput(of: ["/usr/bin/chattr", "-i", snapshots]).text == "")
+            #expect(refusal?.causes.first?.contains("operation not permitted") == true, "\(refusal as Any)")
+            try await restic.read(stored, from: store) { pipe in
+                let bytes = try readSome(pipe)
+                #expect(bytes == Array("data".utf8))
+            }
+
+            try writeFileAtomically("\(snapshots)/\(try #require(stored.manifest))", Array(repeating: 1, count: 100))
+            let damaged = try await restic.list(store)
+            #expect(damaged.backups.map(\.isComplete) == [false] && damaged.gap?.code == .corrupt, "\(damaged)")
+        }
+    }
+
+    @Test("the failures that restic 0.14 to 0.18 report with exit code 0 are told from its other messages")
+    func warningLines() {
+        func warnings(_ text: String) -> ResticWarnings { ResticWarnings(errors: Array(text.utf8)) }
+        for line in [
+            "could not load snapshot 1a: invalid data returned", "could not load snapshots: denied",
+            #"Ignoring "1a": failed to load snapshot 1a: invalid data returned"#,
+        ] {
+            #expect(warnings("subprocess ssh: Welcome\n\(line)\n").unreadSnapshot?.kind == .unlisted)
+        }
+        #expect(warnings("unable to remove snapshot/1a from the repository\n").undeletedFile?.kind == .notDeleted)
+        let harmless = warnings(
+            "warning: running prune without a cache\nList(lock) operation successful after 1 retries")
+        #expect(harmless.unreadSnapshot == nil && harmless.undeletedFile == nil)
     }
 
     @Test(

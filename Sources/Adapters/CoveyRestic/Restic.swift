@@ -29,16 +29,20 @@ package struct Restic: BackupEngine {
             return BackupStoreStatus(initialized: false)
         } catch let failure as ResticFailure where failure.kind == .noRepository {
             // This refuses a location that has a repository, in case that was only unreadable.
-            try await explained(access) { try await commands.run(["init"], access) }
+            _ = try await explained(access) { try await commands.run(["init"], access) }
             return BackupStoreStatus(initialized: true)
         } catch let failure as ResticFailure {
             throw failure.error(for: access)
         }
     }
 
-    package func list(_ access: BackupAccess) async throws -> [StoredBackup] {
-        let output = try await explained(access) { try await query(["snapshots", "--json"], access) }
-        return try SnapshotTags.backups(inListing: output, of: access.store.metadata.name)
+    package func list(_ access: BackupAccess) async throws -> BackupListing {
+        let (output, warnings) = try await explained(access) { try await query(["snapshots", "--json"], access) }
+        let backups = try SnapshotTags.backups(inListing: output, of: access.store.metadata.name)
+        let gap = warnings.unreadSnapshot?.error(for: access)
+        // The store must not pass for an empty one.
+        if backups.isEmpty, let gap { throw gap }
+        return BackupListing(backups, gap: gap)
     }
 
     package func write(
@@ -54,7 +58,7 @@ package struct Restic: BackupEngine {
     package func manifest(of stored: StoredBackup, in access: BackupAccess) async throws -> BackupManifest {
         struct Format: Decodable { var version: Int }
         let arguments = try Self.dump(.manifest, stored.manifest, of: stored)
-        let text = Data(try await explained(access) { try await query(arguments, access) })
+        let text = Data(try await explained(access) { try await query(arguments, access).output })
         do {
             let version = try JSONDecoder().decode(Format.self, from: text).version
             guard version <= BackupManifest.currentVersion else {
@@ -86,7 +90,15 @@ package struct Restic: BackupEngine {
         let snapshots = backups.compactMap(\.manifest) + backups.compactMap(\.archive)
         guard !snapshots.isEmpty else { return }
         try await explained(access) {
-            try await commands.runLocking(["forget", "--prune"] + snapshots, access, patience: .seconds(60))
+            // With --prune, restic 0.17 and 0.18 also delete the data of a snapshot that they have failed to delete.
+            let forgetting = try await commands.runLocking(["forget"] + snapshots, access, patience: .seconds(60))
+            if let failure = forgetting.undeletedFile { throw failure }
+            let left = try await list(access).backups.flatMap { [$0.manifest, $0.archive] }
+            if let kept = snapshots.first(where: { left.contains($0) }) {
+                throw ResticFailure(.notDeleted, line: "snapshot \(kept) is still listed")
+            }
+            let pruning = try await commands.runLocking(["prune"], access, patience: .seconds(60))
+            if let failure = pruning.undeletedFile { throw failure }
         }
     }
 
@@ -96,7 +108,7 @@ package struct Restic: BackupEngine {
         let arguments =
             ["backup", "--stdin", "--stdin-filename", part.file, "--host", "covey", "--force"]
             + SnapshotTags.tags(of: backup, part).flatMap { ["--tag", $0] }
-        try await explained(access) {
+        _ = try await explained(access) {
             try await commands.runLocking(arguments, access, .input(content), patience: .seconds(1800))
         }
     }
@@ -108,7 +120,9 @@ package struct Restic: BackupEngine {
     }
 
     /// The output of a short command that only reads. It takes no lock, so it works on a read-only or locked store.
-    private func query(_ arguments: [String], _ access: BackupAccess) async throws -> [UInt8] {
+    private func query(_ arguments: [String], _ access: BackupAccess) async throws
+        -> (output: [UInt8], warnings: ResticWarnings)
+    {
         let output = Mutex<[UInt8]>([])
         let collect: PipeTransfer = { pipe in
             while let part = try readSome(pipe), !part.isEmpty {
@@ -119,10 +133,10 @@ package struct Restic: BackupEngine {
                 guard count <= Self.largestOutput else { throw CoveyError(.exhausted, "restic printed over 64 MiB") }
             }
         }
-        try await queries.run(access.store.metadata.tenant) {
+        let warnings = try await queries.run(access.store.metadata.tenant) {
             try await commands.run(["--no-lock"] + arguments, access, .output(collect))
         }
-        return output.withLock { $0 }
+        return (output.withLock { $0 }, warnings)
     }
 
     private func explained<T>(_ access: BackupAccess, _ body: () async throws -> T) async throws -> T {

@@ -9,20 +9,24 @@ struct ResticCommands: Sendable {
     let scratch: String
     private let pool = BlockingPool("covey-restic")
 
-    func run(_ arguments: [String], _ access: BackupAccess, _ pipe: ResticProcess.Pipe? = nil) async throws {
+    @discardableResult
+    func run(_ arguments: [String], _ access: BackupAccess, _ pipe: ResticProcess.Pipe? = nil) async throws
+        -> ResticWarnings
+    {
         let directory = "\(scratch)/restic-\(UInt64.random(in: .min ... .max))"
-        let result = await Result {
+        let result = await Result<ResticWarnings, any Error> {
             let plan = try await pool.run { try ResticInvocation(access, in: directory).prepare(arguments) }
-            try await ResticProcess.run(plan, pipe)
+            return try await ResticProcess.run(plan, pipe)
         }
         try await pool.run { @Sendable () throws in try removeTree(directory) }
-        try result.get()
+        return try result.get()
     }
 
     /// Runs a command that locks the repository. It removes the locks of dead processes, and waits for the others.
+    @discardableResult
     func runLocking(
         _ arguments: [String], _ access: BackupAccess, _ pipe: ResticProcess.Pipe? = nil, patience: Duration
-    ) async throws {
+    ) async throws -> ResticWarnings {
         let deadline = ContinuousClock.now + patience
         var delay = Duration.zero
         while true {
@@ -38,8 +42,8 @@ struct ResticCommands: Sendable {
     }
 }
 
-extension Result where Success == Void, Failure == any Error {
-    fileprivate init(_ body: () async throws -> Void) async {
+extension Result where Failure == any Error {
+    fileprivate init(_ body: () async throws -> Success) async {
         do { self = .success(try await body()) } catch { self = .failure(error) }
     }
 }

@@ -4,7 +4,11 @@ internal import FoundationEssentials
 
 /// A run of restic that failed. Its text may contain secrets until ``error(for:)`` has removed them.
 struct ResticFailure: Error {
-    enum Kind { case wrongPassword, refused, unreachable, full, locked, notCreated, noRepository, damaged, other }
+    enum Kind {
+        case wrongPassword, refused, unreachable, full, locked, notCreated, noRepository, damaged, other
+        /// These come from ``ResticWarnings``.
+        case unlisted, notDeleted
+    }
 
     /// Before 0.17, restic exits with 1 for every failure, so only its text tells them apart. The first match counts.
     private static let phrases: [(Kind, [String])] = [
@@ -57,6 +61,12 @@ struct ResticFailure: Error {
         lines = ["no data was transferred for \(limit.text)" + (reason.map { ": \($0)" } ?? "")]
     }
 
+    init(_ kind: Kind, line: String) {
+        self.kind = kind
+        isAboutLock = false
+        lines = [line]
+    }
+
     /// A request that restic keeps repeating.
     init(retry line: String, isAboutLock: Bool) {
         kind = Self.kind(of: line)
@@ -104,6 +114,14 @@ struct ResticFailure: Error {
                 CoveyError(
                     .corrupt, "a file in \(store) is damaged or missing",
                     remedy: "use another backup, and examine the store: restic check --read-data")
+            case .unlisted:
+                CoveyError(
+                    .corrupt, "some backups in \(store) may be missing from the list, because a file cannot be read",
+                    remedy: "examine the store: restic check")
+            case .notDeleted:
+                CoveyError(
+                    .failure, "a file in \(store) cannot be deleted",
+                    remedy: "check that its credentials allow deletion, and try again")
             case .other: CoveyError(.failure, "restic failed on \(store)", remedy: "check its location and its server")
             }
         error.resource = ResourceReference("backup store", name)

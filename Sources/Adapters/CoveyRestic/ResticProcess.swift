@@ -13,7 +13,8 @@ final class ResticProcess: Sendable {
     }
 
     private enum Outcome {
-        case exited(ResticFailure?)
+        case succeeded(errors: [UInt8])
+        case failed(ResticFailure)
         /// It has stalled, or repeats a request in vain.
         case abandoned(ResticFailure)
         case stopped(errors: [UInt8])
@@ -35,8 +36,9 @@ final class ResticProcess: Sendable {
     private let stream: Mutex<FileDescriptor?>
     private let stopAt = Mutex<ContinuousClock.Instant?>(nil)
 
-    /// Returns when restic has exited. Errors: ``ResticFailure``, or else the pipe's.
-    static func run(_ plan: SpawnPlan, _ pipe: Pipe?) async throws {
+    /// Returns when restic has exited, with the last lines of its standard error. Errors: ``ResticFailure``, or else
+    /// the pipe's.
+    static func run(_ plan: SpawnPlan, _ pipe: Pipe?) async throws -> ResticWarnings {
         try Task.checkCancellation()
         let restic = try await onThread { try ResticProcess(plan, pipe) }.get()
         async let transferred = onThread { try restic.transfer(pipe) }
@@ -48,13 +50,16 @@ final class ResticProcess: Sendable {
         let transfer = await transferred
         try Task.checkCancellation()
         switch try outcome.get() {
-        case .exited(let failure?), .abandoned(let failure): throw failure
-        case .exited(nil): try transfer.get()
+        case .failed(let failure), .abandoned(let failure): throw failure
+        case .succeeded(let errors):
+            try transfer.get()
+            return ResticWarnings(errors: errors)
         case .stopped(let errors):
             // restic closes its pipe when it gives up on a server, and then keeps trying to release its lock there.
             let failure = ResticFailure(nil, errors: errors)
             if failure.kind != .other { throw failure }
             try transfer.get()
+            return ResticWarnings(errors: errors)
         }
     }
 
@@ -153,7 +158,8 @@ final class ResticProcess: Sendable {
             }
         }
         let ending = try process.reap()
-        return verdict ?? .exited(ending == .exited(0) ? nil : ResticFailure(ending, errors: text))
+        if let verdict { return verdict }
+        return ending == .exited(0) ? .succeeded(errors: text) : .failed(ResticFailure(ending, errors: text))
     }
 
     /// What restic has read and written. Source: proc_pid_io(5).

@@ -5,7 +5,9 @@ struct ResticRetries {
     private static let mostFutile = 3
     /// restic renews its lock every five minutes, and decides itself when a failed renewal must end the command.
     private static let firstRenewal = Duration.seconds(240)
-    private static let lastingReasons = ["read-only file system", "not a directory", "is a directory"]
+    private static let lastingReasons = [
+        "read-only file system", "not a directory", "is a directory", "operation not permitted",
+    ]
 
     /// Each has the form `Save(<data/1a2b>) returned error, retrying after 1.2s: REASON`.
     private let lines: [String]

@@ -13,6 +13,19 @@ package struct StoredBackup: Hashable, Sendable {
     package var isComplete: Bool { archive != nil && manifest != nil }
 }
 
+/// What could be read of a store's list of backups.
+package struct BackupListing: Sendable {
+    /// Also the incomplete ones, the oldest first.
+    package var backups: [StoredBackup]
+    /// Why backups may be missing from the list; nil if none is.
+    package var gap: CoveyError?
+
+    package init(_ backups: [StoredBackup], gap: CoveyError? = nil) {
+        self.backups = backups
+        self.gap = gap
+    }
+}
+
 /// Reads or writes a pipe. It is called on a thread of its own, and may block.
 package typealias PipeTransfer = @Sendable (_ descriptor: Int32) throws -> Void
 
@@ -24,8 +37,8 @@ package protocol BackupEngine: Sendable {
     /// Opens a store's repository, or creates it if there is none.
     func prepare(_ access: BackupAccess) async throws -> BackupStoreStatus
 
-    /// All backups, also incomplete ones, the oldest first.
-    func list(_ access: BackupAccess) async throws -> [StoredBackup]
+    /// The backups that can be read. A damaged one does not hide the others.
+    func list(_ access: BackupAccess) async throws -> BackupListing
 
     /// Stores an archive, and then its manifest. `archive` may be called again, and then starts from the beginning.
     func write(_ backup: Backup, _ manifest: BackupManifest, to access: BackupAccess, archive: @escaping PipeTransfer)
@@ -37,6 +50,6 @@ package protocol BackupEngine: Sendable {
     /// Reads a backup's archive, which `archive` must read to its end. All data is checked against its hash.
     func read(_ stored: StoredBackup, from access: BackupAccess, archive: @escaping PipeTransfer) async throws
 
-    /// Deletes backups, and the data that only they have.
+    /// Deletes backups, and then the data that only they have. One that cannot be deleted keeps its data.
     func remove(_ backups: [StoredBackup], from access: BackupAccess) async throws
 }

@@ -52,7 +52,7 @@ struct BackupWriter: Sendable {
     func expire(after newest: Backup) async throws {
         let engine = try host.backupEngine()
         let access = try await access(to: newest.store, in: Tenant(newest.tenant))
-        let own = try await engine.list(access).filter { $0.backup.vmID == newest.vmID }
+        let own = try await engine.list(access).backups.filter { $0.backup.vmID == newest.vmID }
         // Read last, since the user may have raised the count meanwhile.
         let schedule = try await ifFound { try await repositories.machines.get(newest.vmID) }?.spec.backups
         let applies = newest.scheduled && schedule?.store == newest.store

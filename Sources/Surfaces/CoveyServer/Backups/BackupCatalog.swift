@@ -27,20 +27,23 @@ struct BackupCatalog: Sendable {
         gateway = try await context.gateway.backups(on: id)
     }
 
-    /// The backups of a store, or of all (empty), and why some stores could not be read. Errors: if none could.
+    /// The backups of a store, or of all (empty), and why some may be missing. Errors: if no store can be read.
     func list(in name: String) async throws -> (found: [Found], errors: [CoveyError]) {
         let stores = try await context.repositories.backupStores.select(name, in: tenant)
         var found: [Found] = []
         var errors: [CoveyError] = []
+        var gaps: [CoveyError] = []
         for store in stores {
             do {
                 let access = try await context.repositories.backupStores.access(to: store)
-                found += try await gateway.engine.list(access).filter { $0.isComplete && isVisible($0.backup) }
+                let listing = try await gateway.engine.list(access)
+                found += listing.backups.filter { $0.isComplete && isVisible($0.backup) }
                     .map { Found(stored: $0, access: access) }
+                if let gap = listing.gap { gaps.append(gap) }
             } catch let error as CoveyError { errors.append(error) }
         }
         if errors.count == stores.count, let first = errors.first { throw first }
-        return (found.sorted { $0.stored.backup.takenAt < $1.stored.backup.takenAt }, errors)
+        return (found.sorted { $0.stored.backup.takenAt < $1.stored.backup.takenAt }, errors + gaps)
     }
 
     /// A backup by its id, or the start or end of that. Errors: ``ErrorCode/notFound``, ``ErrorCode/conflict``.

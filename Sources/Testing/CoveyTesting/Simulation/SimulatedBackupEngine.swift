@@ -26,8 +26,8 @@ package final class SimulatedBackupEngine: BackupEngine {
 
     package func prepare(_ access: BackupAccess) -> BackupStoreStatus { BackupStoreStatus(initialized: true) }
 
-    package func list(_ access: BackupAccess) -> [StoredBackup] {
-        entries.withLock { $0.filter { $0.location == access.store.spec.location }.map(\.stored) }
+    package func list(_ access: BackupAccess) -> BackupListing {
+        BackupListing(entries.withLock { $0.filter { $0.location == access.store.spec.location }.map(\.stored) })
     }
 
     package func write(
