@@ -23,6 +23,23 @@ struct FirecrackerFactsTests {
         }
     }
 
+    @Test(
+        "the doctor warns of the releases that restore guests wrongly",
+        arguments: [
+            ("1.12.1", "6.1.0-56-amd64", false, true), ("1.15.1", "6.18.2\n", true, true),
+            ("1.15.1", "7.0", true, true),
+            ("1.16.2", "6.18.2", false, true), ("1.17.0", "6.9.1", false, true), ("1.18.0", "7.0", false, false),
+        ])
+    func restoreFaults(version: String, kernel: String, crashes: Bool, skewsClock: Bool) {
+        var facts = good
+        facts.program = .answers(version: version)
+        facts.kernelRelease = kernel
+        let finding = Finding(facts.driverFacts)
+        #expect(facts.driverFacts.available && finding.state == (crashes || skewsClock ? .warning : .pass))
+        #expect(finding.message.contains("can crash") == crashes)
+        #expect(finding.message.contains("can run backwards") == skewsClock)
+    }
+
     @Test("what is missing is said, with what to do")
     func missing() {
         func expect(_ said: String, _ change: (inout FirecrackerFacts) -> Void) {

@@ -34,6 +34,8 @@ package struct FirecrackerFacts: Hashable, Sendable {
     package var kvm: KVM
     /// The program.
     package var program: Program
+    /// What `uname -r` prints; empty if it is not known.
+    package var kernelRelease = ""
 
     /// Collects facts.
     package init(machine: String, hasVirtualisationFlag: Bool, kvm: KVM, program: Program) {
@@ -48,7 +50,7 @@ package struct FirecrackerFacts: Hashable, Sendable {
         let version: String? = if case .answers(let version) = program { version } else { nil }
         guard let obstacle else {
             return DriverFacts(
-                driver: .firecracker, available: true, version: version, accelerators: [.kvm],
+                driver: .firecracker, available: true, reason: caveat(version), version: version, accelerators: [.kvm],
                 live: [.disk, .diskLimit])
         }
         return DriverFacts(
@@ -68,6 +70,12 @@ package struct FirecrackerFacts: Hashable, Sendable {
         throw CoveyError(
             .unsupported, "Firecracker cannot run VMs here: \(obstacle.reason)",
             remedy: "\(obstacle.remedy); or use --driver qemu")
+    }
+
+    private func caveat(_ version: String?) -> String? {
+        let faults = version.flatMap { FirecrackerVersion($0) }?.restoreFaults(onKernel: kernelRelease) ?? []
+        guard !faults.isEmpty else { return nil }
+        return "with this release, \(faults.joined(separator: ", and ")); \(FirecrackerVersion.installation)"
     }
 
     private struct Obstacle {

@@ -60,10 +60,12 @@ package struct FirecrackerFactsReader: Sendable {
             let lines = try readText("/proc/cpuinfo").split(separator: "\n")
             flags = lines.first { $0.hasPrefix("flags") } ?? ""
         } catch { flags = "" }
-        return FirecrackerFacts(
+        var facts = FirecrackerFacts(
             machine: hostMachine,
             hasVirtualisationFlag: flags.split(whereSeparator: \.isWhitespace).contains { $0 == "vmx" || $0 == "svm" },
             kvm: device("/dev/kvm"), program: .missing)
+        facts.kernelRelease = (try? readText("/proc/sys/kernel/osrelease")) ?? ""
+        return facts
     }
 
     /// Tries the device as the caller. Blocks for some milliseconds.

@@ -5,7 +5,7 @@ struct FirecrackerVersion: Hashable, Sendable, Comparable, CustomStringConvertib
 
     /// How to get it.
     static let installation =
-        "download release \(oldest) or later from https://github.com/firecracker-microvm/firecracker/releases, install "
+        "download the latest release from https://github.com/firecracker-microvm/firecracker/releases, install "
         + "its firecracker-VERSION-x86_64 as /usr/local/bin/firecracker, and restart the daemon"
 
     /// Major, minor, patch.
@@ -47,6 +47,20 @@ struct FirecrackerVersion: Hashable, Sendable, Comparable, CustomStringConvertib
 
     /// False where vsock hangs after a resume. Source: Firecracker, pull request 6100.
     var canPause: Bool { numbers != [1, 16, 1] }
+
+    /// How guests may be restored wrongly on a host kernel, given as `uname -r`. Forks and boot templates are restores
+    /// too. Source: Firecracker, pull requests 5972 and 6200.
+    func restoreFaults(onKernel release: String) -> [String] {
+        var faults: [String] = []
+        let series = release.split { !$0.isNumber }.prefix(2).compactMap { Int($0) }
+        if self < FirecrackerVersion(numbers: [1, 16, 1]), !series.lexicographicallyPrecedes([6, 18]) {
+            faults.append("on Linux 6.18 or later and a CPU with CET, a restored guest can crash")
+        }
+        if self <= FirecrackerVersion(numbers: [1, 17, 0]) {
+            faults.append("the clock of a restored guest with several CPUs can run backwards")
+        }
+        return faults
+    }
 
     static func < (left: Self, right: Self) -> Bool { left.numbers.lexicographicallyPrecedes(right.numbers) }
 

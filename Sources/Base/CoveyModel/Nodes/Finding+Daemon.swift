@@ -11,8 +11,9 @@ extension Finding {
             return
         }
         let accelerators = facts.accelerators.map(\.rawValue).joined(separator: ", ")
-        // Emulation works, an order of magnitude slower.
-        let state: State = facts.accelerators.contains(.kvm) ? .pass : .warning
+        // Emulation works, an order of magnitude slower. A Firecracker that works gives a reason for a known fault.
+        let hasFault = facts.driver == .firecracker && facts.reason != nil
+        let state: State = facts.accelerators.contains(.kvm) && !hasFault ? .pass : .warning
         self.init(check, state, "\(text)available (\(accelerators))\(reason)")
     }
 
