@@ -21,6 +21,7 @@ LONG_SHARDS = {
     "availability": r"\.LongAvailabilityTests/",
     "backups": r"\.LongBackupTests/",
     "cluster": r"\.(LongAddress|LongCluster|LongQuota|OwnCluster|TwoDaemons)Tests/",
+    "damage": r"\.Long(Damage|DamagedFile|MovedRoot)Tests/",
     "databases": r"\.LongDataTests/",
     "debian13": r"\.LongDebian13Tests/",
     "dev-docker": r"\.LongSandboxTests/engine",
