@@ -1,6 +1,7 @@
 import CoveyModel
 import CoveyNode
 import CoveyRepositories
+import CoveyStorage
 import CoveySystem
 import CoveyTesting
 import Testing
@@ -39,6 +40,24 @@ import Testing
             _ = try await rig.repositories.images.requestRemoval(id, node: rig.node, requestID: "rm")
             try rig.start()
             try await rig.waitForImage(id) { $0?.status.state == .ready }
+        }
+    }
+
+    @Test("a VM waits for an image that is marked for removal, until its owner has refused that")
+    func marked() async throws {
+        try await Pair.with { pair in
+            let id = pair.a.image.metadata.id
+            let images = pair.a.repositories.images
+            let target = try #require(pair.b.current).receiver
+            let absentOwner = Rig.ids.next(Node.self)
+            try await images.updateStatus(id) { status in
+                status.state = .deleting
+                status.node = absentOwner
+            }
+            #expect(try await !target.prepare(for: pair.id, restoring: nil))
+            try await images.updateStatus(id) { $0.node = pair.a.node }
+            try await pair.a.waitForImage(id) { $0?.status.state == .ready }
+            #expect(try await target.prepare(for: pair.id, restoring: nil))
         }
     }
 

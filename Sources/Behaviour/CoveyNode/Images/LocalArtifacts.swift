@@ -48,6 +48,8 @@ final class LocalArtifacts: Sendable {
             throw CoveyError(.internalError, "vm \(machine.metadata.name) has no image id or kernel id")
         }
         let image = try await repositories.images.get(imageID)
+        // Its owner is about to refuse the removal, because this VM has it.
+        if image.status.state == .deleting { return nil }
         let kernel = try await repositories.kernels.get(kernelID)
         for (state, error, reference) in [
             (image.status.state, image.status.lastError, ResourceReference("image", image.metadata.name)),
