@@ -47,7 +47,7 @@ enum MethodCoverage {
         ),
         (
             "they need restic, and change no existing disk; BackupTests and LongBackupTests run them",
-            "Backups/RemoveStore Backups/Restore Backups/Verify Backups/Delete"
+            "Backups/RemoveStore Backups/Verify"
         ),
         (
             "they need etcd members and the CA, which simulated hosts lack; LongClusterTests runs them",

@@ -104,7 +104,7 @@ struct SimulatedDaemon: Sendable {
             guests: SimulatedConnector(machine), clock: clock, network: networks, names: networks, logger: logger,
             bootID: machine.bootID,
             makeHostKey: { SSHKeyPair(seed: Array(0..<32), publicKey: Array(32..<64), check: 1, comment: "") })
-        host.backups = SimulatedBackupEngine()
+        host.backups = node.backups
         host.diskLeft = { [paths] in try freeSpace(in: paths.machines) }
         return host
     }

@@ -35,10 +35,12 @@ final class SimulatedFleet: Fleet {
     private init(count: Int) throws {
         let ca = try CertificateAuthority(name: "test", now: Date())
         let network = "127.\(Int.random(in: 1...254)).\(Int.random(in: 0...255))"
+        let backups = SimulatedBackupEngine()
         hosts = Array(["a", "b", "c", "d", "e"].prefix(count))
         nodes = try hosts.enumerated().map { [directory, etcd] number, name in
             try SimulatedNode(
-                name, address: try #require(IPAddress("\(network).\(number + 1)")), ca: ca, in: directory, etcd: etcd)
+                name, address: try #require(IPAddress("\(network).\(number + 1)")), ca: ca, in: directory, etcd: etcd,
+                backups: backups)
         }
     }
 

@@ -31,13 +31,18 @@ final class SimulatedNode: Sendable {
     let identity: NodeIdentity
     let root: String
     let etcd: SimulatedEtcd
+    /// Shared by all hosts.
+    let backups: SimulatedBackupEngine
     let machine = SimulatedHost()
     let instance = InstanceID(random: 1)
     let isSlow = Atomic(false)
     private let state = Mutex(State())
 
-    init(_ name: String, address: IPAddress, ca: CertificateAuthority, in directory: String, etcd: SimulatedEtcd) throws
-    {
+    init(
+        _ name: String, address: IPAddress, ca: CertificateAuthority, in directory: String, etcd: SimulatedEtcd,
+        backups: SimulatedBackupEngine
+    ) throws {
+        self.backups = backups
         (self.name, root, self.etcd) = (name, "\(directory)/\(name)", etcd)
         id = IdentifierSource(time: { etcd.now }).next()
         let key = PEM.newKey()

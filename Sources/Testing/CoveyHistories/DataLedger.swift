@@ -14,7 +14,7 @@ struct DataLedger {
         var isExpendable = false
         /// A restore may have removed its record. Its data must stay.
         var mayLackRecord = false
-        /// When the last replica that was reported for a VM was taken.
+        /// When the last replica that was reported with this disk was taken.
         var replicaTime: Timestamp?
         /// For a snapshot, the markers that its VM's volumes had. Those of a missing volume are unknown.
         var volumes: [String: Set<String>] = [:]
@@ -93,8 +93,8 @@ struct DataLedger {
     /// Lets an HA VM's disks be those of its replica, or new ones if it has none.
     mutating func admitFailover(of machine: VirtualMachine, in records: Records) {
         guard machine.spec.isHighlyAvailable else { return }
-        let takenAt = resources[machine.metadata.name]?.replicaTime
         for disk in records.disks(of: machine).values {
+            let takenAt = resources[disk]?.replicaTime
             if machine.spec.replicationInterval == nil { resources[disk]?.contents.admit(nil) }
             resources[disk]?.contents.admitReplica(takenAt: takenAt)
         }
@@ -102,6 +102,14 @@ struct DataLedger {
 
     /// Takes in new records.
     mutating func observe(_ records: Records, after old: Records) {
+        // A volume may fail over with a VM that was never seen on its old node, or with none.
+        for volume in records.volumes {
+            let before = old.volumes.first { $0.metadata.id == volume.metadata.id }?.status.node
+            guard before != volume.status.node, old.host(before).map(crashed.contains) == true,
+                let takenAt = resources[volume.metadata.name]?.replicaTime
+            else { continue }
+            resources[volume.metadata.name]?.contents.admitReplica(takenAt: takenAt)
+        }
         for machine in records.machines {
             let name = machine.metadata.name
             if let before = old.machine(name), before.status.node != machine.status.node,
@@ -109,7 +117,9 @@ struct DataLedger {
             {
                 admitFailover(of: machine, in: records)
             }
-            if let replica = machine.status.replica { resources[name]?.replicaTime = replica.takenAt }
+            guard let replica = machine.status.replica else { continue }
+            let volumes = records.volumes.filter { replica.volumes.contains($0.metadata.id) }
+            for disk in [name] + volumes.map(\.metadata.name) { resources[disk]?.replicaTime = replica.takenAt }
         }
         observeExpendable(in: records)
         for item in Self.items(in: records) where item.isReady {

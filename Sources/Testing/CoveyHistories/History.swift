@@ -1,5 +1,4 @@
 internal import CoveyModel
-internal import CoveySystem
 
 /// A sequence of operator commands and faults, and how it ended.
 package struct History: Sendable, CustomStringConvertible {
@@ -103,16 +102,12 @@ package struct History: Sendable, CustomStringConvertible {
             let reply = try await state.perform(step)
             guard reply?.code == 0 else { throw CoveyError(.failure, "\(step) failed: \(reply?.error ?? "")") }
         }
-        if materials.isSimulated { try await addBackupStore(to: state.fleet) }
+        if materials.isSimulated {
+            let reply = try await state.addStore(at: "store", on: state.fleet.hosts[0])
+            guard reply?.code == 0 else {
+                throw CoveyError(.failure, "cannot add a backup store: \(reply?.error ?? "")")
+            }
+        }
         try await state.check()
-    }
-
-    private static func addBackupStore(to fleet: any Fleet) async throws {
-        let password = "\(fleet.directory)/password"
-        try writeFileAtomically(password, Array("history".utf8))
-        let reply = try await fleet.covey(
-            ["backup", "store", "add", "store0", "\(fleet.directory)/store", "--password-file", password],
-            on: fleet.hosts[0])
-        guard reply.code == 0 else { throw CoveyError(.failure, "cannot add a backup store: \(reply.error)") }
     }
 }

@@ -1,3 +1,4 @@
+internal import CoveyModel
 internal import CoveySystem
 internal import CoveyTesting
 
@@ -34,6 +35,17 @@ package struct HostFiles {
     /// Whether a file's path has an id in it.
     func has(_ id: String, under prefix: String = "") -> Bool {
         paths.contains { $0.hasPrefix(prefix) && $0.split(separator: "/").contains { $0.hasPrefix(id) } }
+    }
+
+    /// Whether a host has a volume or a complete replica of it, outside the trash.
+    func hasCopy(of id: VolumeID, on host: String) -> Bool {
+        paths.contains { path in
+            let parts = path.split(separator: "/")
+            guard parts.first == host[...], !parts.contains(where: { $0 == ".trash" || $0.hasSuffix(".new") }) else {
+                return false
+            }
+            return parts.suffix(2) == ["\(id)", "volume.img"] || parts.last == "volume-\(id)"
+        }
     }
 
     private mutating func add(_ path: String) {

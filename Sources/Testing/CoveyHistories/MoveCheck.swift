@@ -9,7 +9,8 @@ struct MoveCheck {
         drained.formIntersection(records.nodes.filter(\.spec.cordoned).map(\.metadata.name))
         for machine in records.machines {
             let name = machine.metadata.name
-            guard let before = old.machine(name), let source = old.host(before.status.node),
+            guard let before = old.machine(name), before.metadata.id == machine.metadata.id,
+                let source = old.host(before.status.node),
                 let target = records.host(machine.status.node), source != target, crashed.isEmpty
             else { continue }
             if drained.contains(target) { throw Violation(.drainIsComplete, "vm \(name) has arrived on \(target)") }

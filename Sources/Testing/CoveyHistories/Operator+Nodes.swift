@@ -31,7 +31,9 @@ extension Operator {
                 Step(host: step.host, action: .covey(["vm", "protect", "--off", name], .exposes(name))))
         }
         let mustSucceed = records.members.allSatisfy { $0 == node || hosts[$0]?.isHealthy == true }
-        let replicated = machines.filter { $0.replica != nil && $0.spec.expiresAt == nil }.flatMap(lasting)
+        let replicated =
+            machines.filter { $0.replica != nil && $0.spec.expiresAt == nil }.flatMap(lasting)
+            + copies.volumes(on: node, in: records)
         var reply: Reply?
         try await eventually { me in
             guard me.records.members.contains(node) else { return }

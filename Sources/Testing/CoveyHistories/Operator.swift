@@ -9,6 +9,8 @@ struct Operator {
     private(set) var records = Records()
     var ledger = DataLedger()
     var moves = MoveCheck()
+    private(set) var copies = CopyCheck()
+    private var backups = BackupCheck()
     private var services = ServiceCheck()
     /// The records at the time of the backup; nil without one.
     private(set) var backedUp: Records?
@@ -43,6 +45,8 @@ struct Operator {
             return try await run(step)
         case .launch(let words):
             if hosts[host]?.isServing == true, hasQuorum { try await fleet.launch(words, on: host) }
+        case .replace(let replacement): return try await replace(replacement, on: host)
+        case .addStore(let directory): return try await addStore(at: directory, on: host)
         case .lose: try await lose(host)
         case .write(let marker, let disk, let vm): try await write(marker, to: disk, of: vm)
         case .wait(let seconds): try await fleet.pass(.seconds(seconds))
@@ -88,6 +92,8 @@ struct Operator {
             for member in records.members { try await apply(.start, to: member) }
             try await fleet.pass(.seconds(10))
             moves = MoveCheck()
+            copies = CopyCheck()
+            backups.noteRestore()
             _ = try await observe(checksMoves: false)
         }
         return nil
@@ -100,11 +106,21 @@ struct Operator {
             let files = HostFiles(of: me.fleet.hosts, in: me.fleet.directory)
             try me.ledger.checkCopies(me.records, files)
             try StatusCheck(fleet: me.fleet, records: me.records, hosts: me.hosts, files: files).run()
+            try await me.checkBackups()
             // No earlier: a fenced node is ready again a moment before its VMs have restarted or failed over.
             for node in me.records.nodes where node.isReady && me.hosts[node.metadata.name]?.isHealthy == true {
                 me.ledger.crashed.remove(node.metadata.name)
             }
         }
+    }
+
+    private func checkBackups() async throws {
+        try backups.checkSchedules(records)
+        let claimants = records.machines.filter { machine in
+            machine.isBackedUp && records.host(machine.status.node).flatMap { hosts[$0]?.isHealthy } == true
+        }
+        guard !claimants.isEmpty, let stored = try await listBackups() else { return }
+        for machine in claimants { try backups.check(machine, in: records, against: stored) }
     }
 
     /// Observes the cluster until a check passes. Without a quorum only double runs are looked for.
@@ -135,6 +151,10 @@ struct Operator {
         guard hasQuorum, let new = try await read() else { return false }
         if checksMoves { try moves.run(new, after: records, crashed: faulty) }
         try services.run(new, isCalm: faulty.isEmpty && hosts.values.allSatisfy(\.isHealthy))
+        try copies.run(new, after: records, faulty: faulty.union(hosts.filter(\.value.isFull).keys)) { [fleet] in
+            HostFiles(of: fleet.hosts, in: fleet.directory)
+        }
+        backups.observe(new)
         ledger.observe(new, after: records)
         records = new
         for machine in records.machines where machine.status.phase == .running {

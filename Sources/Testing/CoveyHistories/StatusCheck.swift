@@ -64,12 +64,19 @@ struct StatusCheck {
         if arriving.contains(machine), needed.reduce(0, +) > node.capacity.memory.bytes {
             return "\(host) has no room for all of \(arriving.map(\.metadata.name))"
         }
-        return files.has("\(machine.metadata.id)", under: "\(host)/vms/.copies/") ? nil : "\(host) has no copy of it"
+        if let volume = machine.spec.volumes.first(where: {
+            $0.volumeID.map { files.hasCopy(of: $0, on: host) } != true
+        }) {
+            return "\(host) has no copy of volume \(volume.volume)"
+        }
+        // One that has never run has nothing on its root disk.
+        let hasRoot = files.has("\(machine.metadata.id)", under: "\(host)/vms/.copies/")
+        return hasRoot || machine.status.runGeneration == 0 ? nil : "\(host) has no copy of it"
     }
 }
 
 extension VirtualMachine {
-    fileprivate var isReplicated: Bool {
+    var isReplicated: Bool {
         status.conditions.contains { $0.type == .replicated && $0.state == .yes }
     }
 }

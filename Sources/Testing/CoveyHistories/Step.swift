@@ -12,7 +12,33 @@ struct Step: Sendable, CustomStringConvertible {
         case reverts(String, to: String)
     }
 
+    /// Commands that put a new VM in the place of another. They end with the first that fails.
+    struct Replacement: Sendable {
+        /// The VM that they may delete.
+        let old: String?
+        let commands: [String]
+        /// The content of ``Step/file``.
+        let file: String?
+        var cut: PowerCut?
+    }
+
+    struct PowerCut: Sendable {
+        let host: String
+        /// See ``Fleet/doom(_:delay:)``.
+        let delay: Int
+        /// Whether the host never returns.
+        let isFinal: Bool
+    }
+
+    /// Stands for the path of a replacement's file.
+    static let file = "FILE"
+    /// The one name that is used again. Its root disk is not followed.
+    static let stackMachine = "stack-db"
+
     enum Action: Sendable {
+        case replace(Replacement)
+        /// Points the backup store to a new directory.
+        case addStore(String)
         case covey([String], Effect)
         /// A command that is left running.
         case launch([String])
@@ -48,7 +74,8 @@ struct Step: Sendable, CustomStringConvertible {
         case .backUp: ["cluster", "backup", "BACKUP"]
         case .restore: ["cluster", "restore", "BACKUP", "--replace"]
         case .join: ["cluster", "join"]
-        case .write, .wait, .event, .lose: []
+        case .addStore(let directory): ["backup", "store", "add", "store0", directory, "--replace"]
+        case .write, .wait, .event, .lose, .replace: []
         }
     }
 
@@ -63,7 +90,12 @@ struct Step: Sendable, CustomStringConvertible {
         case .interrupt(_, _, _, let victim, let delay): "\(command)  # \(victim) loses power at point \(delay)"
         case .shutDown: "\(command); poweroff"
         case .restore: "\(command)  # with all daemons stopped"
-        case .covey, .drain, .remove, .recover, .join, .backUp: command
+        case .replace(let replacement):
+            "\(host)$ " + replacement.commands.map { "covey \($0)" }.joined(separator: " && ")
+                + (replacement.cut.map {
+                    "  # \($0.host) loses power at point \($0.delay)\($0.isFinal ? ", for good" : "")"
+                } ?? "")
+        case .covey, .drain, .remove, .recover, .join, .backUp, .addStore: command
         }
     }
 }

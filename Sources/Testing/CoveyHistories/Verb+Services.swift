@@ -6,8 +6,10 @@ extension Verb {
         Verb("service create", 8, "Services/Create") { draw in
             try draw.require(draw.records.services.isEmpty)
             let name = draw.name("svc")
-            let hasData = draw.materials.isSimulated && draw.chance(30)
-            let data = hasData ? "--volume data:/data \(try draw.pick(["", "--ha --replicate 1h"]))" : ""
+            let hasData = draw.materials.isSimulated && draw.chance(50)
+            let data =
+                hasData
+                ? "--volume data:/data \(try draw.pick(["", "--ha --replicate 1h", "--ha --replicate 5s"]))" : ""
             return try draw.covey(
                 "service create -d --name \(name) --replicas 2 --min-ready 4s --progress-deadline 40s -m \(memory) "
                     + "--disk \(draw.materials.diskMebibytes * 2)M \(data) \(try draw.image())",
@@ -19,6 +21,9 @@ extension Verb {
                 "--replicas \(try draw.pick([1, 2, 3]))",
             ]
             return try draw.covey("service update -d \(try draw.service()) \(try draw.pick(changes))")
+        },
+        Verb("service scale", 4) {
+            try $0.covey("service update -d \(try $0.service()) --replicas \(try $0.pick([0, 1, 2]))")
         },
         Verb("service rollback", 3, "Services/Rollback") { try $0.covey("service rollback -d \(try $0.service())") },
         Verb("service rm", 1, "Services/Delete") { try $0.covey("service rm -d \(try $0.service())") },
