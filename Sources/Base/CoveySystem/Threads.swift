@@ -13,7 +13,12 @@ package func startThread(named name: String, _ body: @escaping @Sendable () -> V
     defer { pthread_attr_destroy(&attributes) }
     pthread_attr_setdetachstate(&attributes, Int32(PTHREAD_CREATE_DETACHED))
     var thread = pthread_t()
-    let box = Unmanaged.passRetained(Box(body))
+    // It names itself: a detached thread that has ended is freed, and may have ended when pthread_create returns.
+    let box = Unmanaged.passRetained(
+        Box {
+            covey_name_thread(pthread_self(), name)
+            body()
+        })
     let result = pthread_create(
         &thread, &attributes,
         { argument in
@@ -22,7 +27,6 @@ package func startThread(named name: String, _ body: @escaping @Sendable () -> V
             return nil
         }, box.toOpaque())
     precondition(result == 0, "cannot start a thread: \(result)")
-    covey_name_thread(thread, name)
 }
 
 /// Runs calls that block (fsync, flock, copies) on threads of their own, away from the cooperative pool.
