@@ -80,7 +80,9 @@ import Testing
         ["apply", "-f", "stack.yaml"], ["export"],
         ["workspace", "open"], ["workspace", "ls"], ["workspace", "diff"], ["workspace", "pull"],
         ["workspace", "push"], ["workspace", "credentials"], ["workspace", "close", "app"],
-        ["version"], ["config", "show"], ["doctor", "--leaks"], ["completion", "bash"],
+        ["version"], ["config", "show"], ["doctor", "--leaks"], ["completion", "bash"], ["trash", "ls"],
+        ["trash", "restore", "id", "--as", "x"], ["trash", "purge", "--superseded"],
+        ["volume", "unprotect", "data", "--replica"],
     ]
 
     private func parse<Command: ParsableCommand>(_ arguments: [String], as type: Command.Type) throws -> Command {

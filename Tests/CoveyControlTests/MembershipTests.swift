@@ -186,8 +186,10 @@ import Testing
         let removal = NodeRemoval(lost, from: repositories)
         let error = await #expect(throws: CoveyError.self) { try await removal.check(isSilent: true) }
         #expect(error?.message == "node n1 still has vm web")
-        let deletion = try await repositories.machines.updateSpec(id, kind: .deleteMachine) { $0.deleting = true }
-            .operation
+        let deletion = try await repositories.machines.updateSpec(id, kind: .deleteMachine) {
+            $0.markDeleted(because: .requested)
+        }
+        .operation
         await #expect(throws: CoveyError.self) { try await removal.check(isSilent: false) }
         try await removal.check(isSilent: true)
         try await removal.perform()

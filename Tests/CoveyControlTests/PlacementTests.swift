@@ -183,7 +183,7 @@ private struct Fixture: Sendable {
             $0.wanted = .stopped
         }
         let delete = try await machines.updateSpec(deleted.machine.metadata.id, kind: .deleteMachine) {
-            $0.deleting = true
+            $0.markDeleted(because: .requested)
         }
         try await operations.requestCancel(cancelled.operation.metadata.id)
         for _ in 0..<2 { try await fixture.controller().pass() }

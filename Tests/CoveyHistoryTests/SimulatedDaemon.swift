@@ -20,7 +20,11 @@ struct SimulatedDaemon: Sendable {
     private struct Membership: ClusterHost {
         let identity: NodeIdentity?
         let etcd: SimulatedEtcd
-        let status = ClusterStatus(state: .member)
+        var status: ClusterStatus {
+            var status = ClusterStatus(state: .member)
+            status.id = "simulated"
+            return status
+        }
         private let unsupported = CoveyError(.unsupported, "a simulated host has no etcd member and no CA")
 
         func initialize(at address: NodeAddress) throws { throw unsupported }
@@ -105,6 +109,7 @@ struct SimulatedDaemon: Sendable {
             bootID: machine.bootID,
             makeHostKey: { SSHKeyPair(seed: Array(0..<32), publicKey: Array(32..<64), check: 1, comment: "") })
         host.backups = node.backups
+        host.settings.trashTime = .seconds(300)
         host.diskLeft = { [paths] in try freeSpace(in: paths.machines) }
         return host
     }

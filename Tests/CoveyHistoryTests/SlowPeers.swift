@@ -24,6 +24,10 @@ struct SlowPeers: MachinePeers {
         try await peers.send(header, to: node, produce)
     }
 
+    func digests(of header: CopyHeader, on node: NodeID, to sink: @escaping DigestSink) async throws {
+        try await peers.digests(of: header, on: node, to: sink)
+    }
+
     func migrate<T: Sendable>(
         _ header: CopyHeader, to node: NodeID, _ body: @escaping @Sendable (LiveLink) async throws -> T
     ) async throws -> T {

@@ -5,7 +5,7 @@ import CoveySystem
 import Glibc
 
 /// The real kernel store, with kernels of empty files that need no build.
-struct SmallKernels: KernelLibrary {
+struct SmallKernels: KernelLibrary, KernelRemover {
     private static let digest = "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 
     let store: KernelStore

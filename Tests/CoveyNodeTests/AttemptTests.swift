@@ -164,7 +164,9 @@ import Testing
             let host = try await history.history(of: nil)
             #expect(host.count == 122 && host.allSatisfy { $0.cpuNanoseconds > 0 && $0.memoryBytes > 0 })
             #expect(try await history.history(of: machine.metadata.id).count == 121)
-            try await rig.want(machine.metadata.id, .deleteMachine) { ($0.wanted, $0.deleting) = (.stopped, true) }
+            try await rig.want(machine.metadata.id, .deleteMachine) {
+                $0.wanted = .stopped; $0.markDeleted(because: .requested)
+            }
             try await rig.eventually("the VM is forgotten") {
                 try await history.record()
                 return try await history.history(of: machine.metadata.id).isEmpty

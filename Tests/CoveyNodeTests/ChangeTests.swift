@@ -221,7 +221,7 @@ extension VirtualMachine {
             rig.host.holdCopies(true)
             let (made, operation) = try await rig.clone(source, as: "shop")
             try await rig.eventually("the copy's begin") { rig.host.waitingCopies > 0 }
-            try await rig.want(source.metadata.id, .deleteMachine) { $0.deleting = true }
+            try await rig.want(source.metadata.id, .deleteMachine) { $0.markDeleted(because: .requested) }
             try await rig.wait(source.metadata.id, "gone") { $0 == nil }
             rig.host.holdCopies(false)
             let done = try await rig.wait(operation)

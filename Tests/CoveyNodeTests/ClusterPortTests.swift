@@ -61,7 +61,7 @@ import Testing
             try await awaitSelected([two], rig)
             try await rig.want(two.metadata.id, .stopMachine) { $0.wanted = .stopped }
             try await awaitSelected([one], rig)
-            try await rig.want(one.metadata.id, .deleteMachine) { $0.deleting = true }
+            try await rig.want(one.metadata.id, .deleteMachine) { $0.markDeleted(because: .requested) }
             try await awaitSelected([], rig)
             #expect(rig.networks.state.withLock { $0.applied.networks.count } == 1)
         }

@@ -43,6 +43,6 @@ import Testing
         #expect(!isOver { $0.spec.restart = .always })
         #expect(!isOver { $0.spec.restartRequest = 1 })
         #expect(!isOver { $0.status.lastEnd = .rebooted })
-        #expect(isOver { $0.spec.deleting = true })
+        #expect(isOver { $0.spec.markDeleted(because: .requested) })
     }
 }

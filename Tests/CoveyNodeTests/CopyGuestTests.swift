@@ -108,7 +108,7 @@ extension Rig {
             let agent = try rig.start()
             let job = try await rig.finishedJob()
             let copy = try await OpenCopy(agent, job)
-            try await rig.want(job.metadata.id, .deleteMachine) { $0.deleting = true }
+            try await rig.want(job.metadata.id, .deleteMachine) { $0.markDeleted(because: .requested) }
             try await rig.wait(job.metadata.id, "gone") { $0 == nil }
             #expect(await copy.failure()?.message == "the VM was deleted during the copy")
             #expect(try await rig.leftovers().isEmpty)

@@ -134,7 +134,7 @@ func failOnce(at point: String) -> FaultPoints {
             #expect(seen?.status.conditions.first { $0.type == "Handle" }?.reason == "HandleUnreadable")
             #expect(rig.host.living(id).count == 1)
             #expect(try await agent.leaks().map(\.kind) == ["handle"])
-            try await rig.want(id, .deleteMachine) { $0.deleting = true }
+            try await rig.want(id, .deleteMachine) { $0.markDeleted(because: .requested) }
             try await rig.wait(id, "gone") { $0 == nil }
             #expect(try await rig.leftovers().isEmpty)
         }
@@ -185,7 +185,7 @@ func failOnce(at point: String) -> FaultPoints {
             #expect(rig.host.living(machine.metadata.id).count == 1)
             #expect(rig.host.violations().isEmpty)
             #expect(seen?.status.restarts == 0)
-            try await rig.want(machine.metadata.id, .deleteMachine) { $0.deleting = true }
+            try await rig.want(machine.metadata.id, .deleteMachine) { $0.markDeleted(because: .requested) }
             try await rig.wait(machine.metadata.id, "gone") { $0 == nil }
             #expect(try await rig.leftovers().isEmpty)
         }
@@ -204,7 +204,10 @@ func failOnce(at point: String) -> FaultPoints {
             try rig.start(faults: dieOnce(at: point) { died.finish() })
             let (machine, created) = try await rig.create("web")
             _ = try await rig.wait(created)
-            guard let delete = try await rig.want(machine.metadata.id, .deleteMachine, { $0.deleting = true }) else {
+            guard
+                let delete = try await rig.want(
+                    machine.metadata.id, .deleteMachine, { $0.markDeleted(because: .requested) })
+            else {
                 return
             }
             try await reached.end()
@@ -303,7 +306,7 @@ func failOnce(at point: String) -> FaultPoints {
             for number in 0..<20 {
                 machines.append(try await rig.create("m\(number)").machine.metadata.id)
                 if number % 2 == 1, let victim = machines.randomElement(using: &generator) {
-                    _ = try? await rig.want(victim, .deleteMachine) { $0.deleting = true }
+                    _ = try? await rig.want(victim, .deleteMachine) { $0.markDeleted(because: .requested) }
                 }
                 if number % 4 == 3 {
                     for _ in 0..<Int.random(in: 0..<200, using: &generator) { await Task.yield() }
@@ -318,7 +321,7 @@ func failOnce(at point: String) -> FaultPoints {
             for id in machines {
                 let record = try? await rig.repositories.machines.get(id)
                 #expect(rig.host.living(id).count == (record == nil ? 0 : 1))
-                if record != nil { try await rig.want(id, .deleteMachine) { $0.deleting = true } }
+                if record != nil { try await rig.want(id, .deleteMachine) { $0.markDeleted(because: .requested) } }
             }
             for id in machines { try await rig.wait(id, "gone") { $0 == nil } }
             #expect(try await rig.leftovers().isEmpty)

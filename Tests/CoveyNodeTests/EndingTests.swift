@@ -51,8 +51,10 @@ import Testing
         // Copies of a snapshot or a fork.
         "PoolController": nil, "ForkCopies": nil, "MachineRun+Pool": nil,
         // VMs without a run.
-        "MachineActions": nil, "UnboundMachines": nil, "MachineCloning": nil, "VMPruneCommand": nil,
+        "MachineActions": nil, "UnboundMachines": nil, "VMPruneCommand": nil,
         "RestoreCorrection+Machines": nil, "MachineClaims": nil,
+        // It declares `markDeleted`.
+        "MachineSpec": nil,
         // Other resources.
         "Volumes": nil, "Snapshots": nil, "Tasks": nil, "ServicesService": nil, "ServicesClient": nil,
     ]
@@ -60,7 +62,8 @@ import Testing
     @Test("all code that asks for the end of a VM has a row")
     func coverage() throws {
         let marks = [
-            "deleting = true", "wanted = .stopped", "= (.stopped,", "restartRequest +", "client.machines.delete(",
+            "deleting = true", "markDeleted(because: .", "markDeleted(because: reason", "wanted = .stopped",
+            "= (.stopped,", "restartRequest +", "client.machines.delete(",
             "client.machines.kill(", "client.machines.stop(",
         ]
         func files(_ path: String) throws -> [String] {
@@ -108,7 +111,9 @@ import Testing
             try rig.start(clock: time.node)
             let mount = try await volume(rig)
             let id = try await running(rig, "hang") { $0.volumes = [mount] }
-            try await rig.want(id, .deleteMachine) { ($0.wanted, $0.deleting, $0.stopMode) = (.stopped, true, .kill) }
+            try await rig.want(id, .deleteMachine) {
+                $0.wanted = .stopped; $0.stopMode = .kill; $0.markDeleted(because: .requested)
+            }
             try await rig.eventually("the kill has begun") { rig.current?.worker(id)?.vm.run?.state.stop != nil }
             try await rig.wait(id, "stopping") { $0?.status.phase == .stopping }
             time.clock.advance(by: .seconds(5))
@@ -140,7 +145,9 @@ import Testing
             let id = try await running(rig)
             _ = try await rig.repositories.machines.updateSpec(id) { $0.description = "slow" }
             try await entries.end()
-            try await rig.want(id, .deleteMachine) { ($0.wanted, $0.deleting, $0.stopMode) = (.stopped, true, .kill) }
+            try await rig.want(id, .deleteMachine) {
+                $0.wanted = .stopped; $0.stopMode = .kill; $0.markDeleted(because: .requested)
+            }
             try await rig.wait(id, "gone") { $0 == nil }
         }
     }
@@ -152,7 +159,9 @@ import Testing
             try rig.start(faults: dieOnce(at: "stop.recorded") { died.finish() })
             let mount = try await volume(rig)
             let id = try await running(rig) { ($0.volumes, $0.stopTimeoutMilliseconds) = ([mount], 600_000) }
-            try await rig.want(id, .deleteMachine) { ($0.wanted, $0.deleting) = (.stopped, true) }
+            try await rig.want(id, .deleteMachine) {
+                $0.wanted = .stopped; $0.markDeleted(because: .requested)
+            }
             try await deaths.end()
             await rig.kill()
             try rig.start()
@@ -226,8 +235,11 @@ import Testing
             }
             if way == .killPaused { rig.host.write(in: id) }
             try await change { ($0.wanted, $0.stopMode) = (.stopped, .kill) }
-        case .forcedRemoval: try await change { ($0.wanted, $0.deleting, $0.stopMode) = (.stopped, true, .kill) }
-        case .gracefulRemoval: try await change { $0.deleting = true }
+        case .forcedRemoval:
+            try await change {
+                $0.wanted = .stopped; $0.stopMode = .kill; $0.markDeleted(because: .requested)
+            }
+        case .gracefulRemoval: try await change { $0.markDeleted(because: .requested) }
         case .powerOff: try await change { ($0.wanted, $0.stopMode) = (.stopped, .powerOff) }
         case .expiry: try await change { $0.expiresAt = Rig.now() }
         case .idleStop: try await change { $0.idleStopMilliseconds = 60 }

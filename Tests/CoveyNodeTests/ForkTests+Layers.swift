@@ -15,10 +15,10 @@ extension ForkTests {
             #expect(try await rig.wait(fork(rig, id, ["a"])).status.state == .succeeded)
             let copy = try await named(rig, "a").metadata.id
             #expect(try rig.layers().count == 1)
-            try await rig.want(id, .deleteMachine) { $0.deleting = true }
+            try await rig.want(id, .deleteMachine) { $0.markDeleted(because: .requested) }
             try await rig.wait(id, "gone") { $0 == nil }
             #expect(try rig.layers().count == 1)
-            try await rig.want(copy, .deleteMachine) { $0.deleting = true }
+            try await rig.want(copy, .deleteMachine) { $0.markDeleted(because: .requested) }
             try await rig.wait(copy, "gone") { $0 == nil }
             #expect(try await rig.leftovers().isEmpty)
         }
@@ -47,7 +47,7 @@ extension ForkTests {
             try await expectSource(rig, id)
             for number in 1...9 {
                 let copy = try await named(rig, "n\(number)").metadata.id
-                try await rig.want(copy, .deleteMachine) { $0.deleting = true }
+                try await rig.want(copy, .deleteMachine) { $0.markDeleted(because: .requested) }
                 try await rig.wait(copy, "gone") { $0 == nil }
             }
             try await rig.want(id, .stopMachine) { $0.wanted = .stopped }
@@ -105,12 +105,12 @@ extension ForkTests {
             try makeFolder(list)
             try rig.start()
             for machine in [id, copy] {
-                try await rig.want(machine, .deleteMachine) { $0.deleting = true }
+                try await rig.want(machine, .deleteMachine) { $0.markDeleted(because: .requested) }
                 try await rig.wait(machine, "gone") { $0 == nil }
             }
             #expect(try rig.layers().count == 1)
             try removeTree(list)
-            try await rig.want(other, .deleteMachine) { $0.deleting = true }
+            try await rig.want(other, .deleteMachine) { $0.markDeleted(because: .requested) }
             try await rig.wait(other, "gone") { $0 == nil }
             #expect(try await rig.leftovers().isEmpty)
         }

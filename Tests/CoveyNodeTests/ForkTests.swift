@@ -435,7 +435,7 @@ import Testing
             try await deaths.end()
             await rig.kill()
             if deleted {
-                _ = try await rig.want(id, .deleteMachine) { $0.deleting = true }
+                _ = try await rig.want(id, .deleteMachine) { $0.markDeleted(because: .requested) }
             } else {
                 _ = try await rig.want(id, .stopMachine) { $0.wanted = .stopped }
             }

@@ -68,7 +68,7 @@ extension Rig {
     }
 
     fileprivate func delete(_ id: MachineID) async throws {
-        try await want(id, .deleteMachine) { $0.deleting = true }
+        try await want(id, .deleteMachine) { $0.markDeleted(because: .requested) }
         try await wait(id, "gone") { $0 == nil }
     }
 }

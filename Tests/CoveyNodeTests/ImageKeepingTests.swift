@@ -20,7 +20,7 @@ import Testing
             #expect(ended.status.state == .failed && ended.status.error?.code == .conflict)
             #expect(ended.status.error?.message.contains("vm web") == true)
             try await rig.waitForImage(id) { $0?.status.state == .ready }
-            try await rig.want(machine.metadata.id, .deleteMachine) { $0.deleting = true }
+            try await rig.want(machine.metadata.id, .deleteMachine) { $0.markDeleted(because: .requested) }
             try await rig.wait(machine.metadata.id, "it is gone") { $0 == nil }
             let second = try await rig.repositories.images.requestRemoval(id, node: rig.node, requestID: "rm2")
             #expect(try await rig.wait(second.operation).status.state == .succeeded)

@@ -290,7 +290,8 @@ import Testing
                     try await rig.wait(id, "stopped") { $0?.status.phase == .stopped }
                 }
                 if state == "frozen" { rig.host.freeze("vm-\(id)-1") }
-                guard let delete = try await rig.want(id, .deleteMachine, { $0.deleting = true }) else { return }
+                guard let delete = try await rig.want(id, .deleteMachine, { $0.markDeleted(because: .requested) })
+                else { return }
                 #expect(try await rig.wait(delete).status.state == .succeeded)
             }
             #expect(try await rig.leftovers().isEmpty)

@@ -10,13 +10,13 @@ import Testing
 @testable import CoveyNode
 
 @Suite(.timeLimit(.minutes(10))) struct MigrationTests {
-    @Test("a VM moves with its disk, volume and memory, leaves nothing, and moves back cold")
+    @Test("a VM moves with its disk, volume and memory, leaves only trash, and moves back cold")
     func thereAndBack() async throws {
         try await Pair.with { pair in
             #expect(try await pair.a.wait(pair.migrate(to: pair.b)).status.state == .succeeded)
             try await pair.expectIntact(on: pair.b)
             try await pair.a.eventually("the source is clean") {
-                try listFolder("\(pair.a.folder)/volumes").isEmpty && !fileExists(pair.a.layout.folder(pair.id))
+                try listFolder("\(pair.a.folder)/volumes") == [".trash"] && !fileExists(pair.a.layout.folder(pair.id))
             }
             #expect(try await pair.a.wait(pair.migrate(to: pair.a, .cold)).status.state == .succeeded)
             try await pair.expectIntact(on: pair.a, boots: 2)

@@ -56,7 +56,8 @@ extension Rig {
             let (machine, created) = try await rig.create("web")
             _ = try await rig.wait(created)
             _ = try await rig.wait(
-                #require(try await rig.want(machine.metadata.id, .deleteMachine) { $0.deleting = true }))
+                #require(
+                    try await rig.want(machine.metadata.id, .deleteMachine) { $0.markDeleted(because: .requested) }))
             #expect(rig.carried.interfaces.isEmpty && rig.carried.networks.map(\.name) == ["net"])
             if stopsDaemon { await rig.kill() }
             try await rig.eventually("the bridge is gone") {
@@ -99,7 +100,7 @@ extension Rig {
             }
             try await rig.wait(id, "running") { $0?.status.phase == .running }
             #expect(rig.carried.interfaces.map(\.address) == [address])
-            try await rig.want(id, .deleteMachine) { $0.deleting = true }
+            try await rig.want(id, .deleteMachine) { $0.markDeleted(because: .requested) }
             try await rig.wait(id, "gone") { $0 == nil }
             try await rig.carries("no interface") { $0.interfaces.isEmpty }
             #expect(rig.networks.state.withLock(\.names).interfaces.isEmpty)
@@ -301,7 +302,7 @@ extension Rig {
             _ = try await rig.wait(created)
             let id = machine.metadata.id
             rig.networks.state.withLock { $0.failure = CoveyError(.unavailable, "the kernel is busy") }
-            try await rig.want(id, .deleteMachine) { $0.deleting = true }
+            try await rig.want(id, .deleteMachine) { $0.markDeleted(because: .requested) }
             try await rig.wait(id, "gone") { $0 == nil }
             #expect(rig.networks.state.withLock(\.taps).count == 1)
             rig.networks.state.withLock { $0.failure = nil }
@@ -349,7 +350,7 @@ extension Rig {
             let taps = rig.networks.state.withLock(\.taps)
             #expect(taps.count == 200 && Set(taps.values).count == 200)
             for machine in machines {
-                try await rig.want(machine.metadata.id, .deleteMachine) { $0.deleting = true }
+                try await rig.want(machine.metadata.id, .deleteMachine) { $0.markDeleted(because: .requested) }
             }
             await rig.kill()
             try rig.start()

@@ -47,6 +47,10 @@ private struct DirectPeers: MachinePeers {
         }
     }
 
+    func digests(of header: CopyHeader, on node: NodeID, to sink: @escaping DigestSink) async throws {
+        try await receiver.digests(of: header, to: sink)
+    }
+
     func migrate<T: Sendable>(
         _ header: CopyHeader, to node: NodeID, _ body: @escaping @Sendable (LiveLink) async throws -> T
     ) async throws -> T {

@@ -94,7 +94,7 @@ import Testing
                 }
                 return
             case _:
-                try await rig.want(id, .deleteMachine) { $0.deleting = true }
+                try await rig.want(id, .deleteMachine) { $0.markDeleted(because: .requested) }
                 try await rig.wait(id, "gone") { $0 == nil }
                 return
             }

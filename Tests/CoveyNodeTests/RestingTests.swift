@@ -46,7 +46,8 @@ private final class Witness: PreplanHook {
                 agent.allWorkers.count(where: \.vm.slot.state.hasTriedRecovery) == 40
                     && count.living.withLock { $0 } == 1
             }
-            let deletion = try #require(try await rig.want(ids[0], .deleteMachine) { $0.deleting = true })
+            let deletion = try #require(
+                try await rig.want(ids[0], .deleteMachine) { $0.markDeleted(because: .requested) })
             #expect(try await rig.wait(deletion).status.state == .succeeded)
             try await rig.eventually("its mailbox is gone") { agent.allWorkers.count == 39 }
         }

@@ -59,7 +59,7 @@ extension Rig {
             let seen = try await rig.wait(id, "running") { $0?.status.phase == .running }
             #expect(rig.servers == before && rig.shares(seen) == nil)
             #expect(try await agent.leaks().isEmpty)
-            try await rig.want(id, .deleteMachine) { $0.deleting = true }
+            try await rig.want(id, .deleteMachine) { $0.markDeleted(because: .requested) }
             try await rig.wait(id, "gone") { $0 == nil }
             #expect(try await rig.leftovers().isEmpty)
         }
@@ -85,7 +85,7 @@ extension Rig {
             #expect(try await rig.wait(created).status.state == .succeeded)
             let vmm = try #require(rig.host.living(id).first)
             #expect(rig.servers == vmm.plan.shares.map(\.processName))
-            try await rig.want(id, .deleteMachine) { $0.deleting = true }
+            try await rig.want(id, .deleteMachine) { $0.markDeleted(because: .requested) }
             try await rig.wait(id, "gone") { $0 == nil }
             #expect(try await rig.leftovers().isEmpty)
         }

@@ -26,7 +26,7 @@ import Testing
         try writeFileAtomically(path, try await file(rig, snapshot))
         // The snapshot's own template goes by itself.
         try await rig.eventually("no template is left") { try rig.templates().isEmpty }
-        try await rig.want(id, .deleteMachine) { $0.deleting = true }
+        try await rig.want(id, .deleteMachine) { $0.markDeleted(because: .requested) }
         try await rig.wait(id, "gone") { $0 == nil }
         try await remove(rig, snapshot)
         return path
@@ -84,7 +84,7 @@ import Testing
                 if case .booted = event { true } else { false }
             }
             #expect(boots == 1, "it goes on, and does not boot")
-            try await rig.want(made.machine.metadata.id, .deleteMachine) { $0.deleting = true }
+            try await rig.want(made.machine.metadata.id, .deleteMachine) { $0.markDeleted(because: .requested) }
             try await rig.wait(made.machine.metadata.id, "gone") { $0 == nil }
             try await remove(rig, snapshot)
         }

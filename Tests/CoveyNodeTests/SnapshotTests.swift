@@ -62,7 +62,7 @@ import Testing
             let next = try await begin(rig, "next", with: "one")
             let shared = [first, next].map { rig.host.living($0.metadata.id).first?.plan.state?.template }
             #expect(shared[0] != nil && shared[0] == shared[1], "they share one memory")
-            try await rig.want(id, .deleteMachine) { $0.deleting = true }
+            try await rig.want(id, .deleteMachine) { $0.markDeleted(because: .requested) }
             try await rig.wait(id, "gone") { $0 == nil }
             await rig.kill()
             rig.host.reboot(as: "another")
@@ -77,7 +77,7 @@ import Testing
             }
             #expect(try !rig.layers().isEmpty && rig.snapshots().isEmpty)
             for machine in [first, next, second] {
-                try await rig.want(machine.metadata.id, .deleteMachine) { $0.deleting = true }
+                try await rig.want(machine.metadata.id, .deleteMachine) { $0.markDeleted(because: .requested) }
                 try await rig.wait(machine.metadata.id, "gone") { $0 == nil }
             }
             #expect(try await rig.leftovers().isEmpty)
@@ -141,7 +141,7 @@ import Testing
                 })
             #expect(try await rig.wait(suspended).status.state == .succeeded)
             #expect(try await rig.wait(take(rig, id, "asleep")).status.state == .succeeded)
-            try await rig.want(id, .deleteMachine) { $0.deleting = true }
+            try await rig.want(id, .deleteMachine) { $0.markDeleted(because: .requested) }
             try await rig.wait(id, "gone") { $0 == nil }
             let copy = try await begin(rig, "web", with: "asleep").metadata.id
             #expect(boots(rig) == 1)

@@ -275,7 +275,7 @@ import Testing
             try rig.start()
             #expect(try await rig.wait(start(rig, id)).status.state == .succeeded)
             _ = try await rig.wait(suspend(rig, id))
-            _ = try await rig.repositories.machines.updateSpec(id) { $0.deleting = true }
+            _ = try await rig.repositories.machines.updateSpec(id) { $0.markDeleted(because: .requested) }
             try await rig.wait(id, "gone") { $0 == nil }
             #expect(try await rig.leftovers().isEmpty)
         }

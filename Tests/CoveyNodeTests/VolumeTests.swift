@@ -94,7 +94,7 @@ private func dieOnce(at point: String) -> (faults: FaultPoints, died: AsyncStrea
             #expect(plan.disks.allSatisfy { $0.serial.utf8.count <= 20 })
             let seen = try await rig.repositories.machines.get(id)
             #expect(seen.status.volumes == [first.metadata.id, second.metadata.id])
-            try await rig.want(id, .deleteMachine) { $0.deleting = true }
+            try await rig.want(id, .deleteMachine) { $0.markDeleted(because: .requested) }
             try await rig.wait(id, "gone") { $0 == nil }
             #expect(try await rig.leftovers().isEmpty)
             #expect(try rig.volumeFiles().count == 2)

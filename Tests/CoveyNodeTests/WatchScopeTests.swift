@@ -58,7 +58,7 @@ private final class WatchedStore: StoreWrapper {
             }
             let (second, created) = try await rig.create("second")
             _ = try await rig.wait(created)
-            let deleted = try await rig.want(second.metadata.id, .deleteMachine) { $0.deleting = true }
+            let deleted = try await rig.want(second.metadata.id, .deleteMachine) { $0.markDeleted(because: .requested) }
             _ = try await rig.wait(try #require(deleted))
             let received = store.received.withLock { $0 }
             #expect(theirs.count > 10 * nodes && received.contains("node/\(rig.node)/vm/\(second.metadata.id)"))

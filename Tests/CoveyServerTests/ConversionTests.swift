@@ -72,7 +72,7 @@ import Testing
         spec.restartRequest = 5
         spec.startRequest = 6
         spec.forceStop = true
-        spec.deleting = true
+        spec.markDeleted(because: .failedCreation)
         spec.health = HealthCheck(
             Probe(.tcp(port: 9), period: .seconds(7), timeout: .seconds(8), startPeriod: .seconds(9), failures: 2),
             action: .restart)

@@ -147,6 +147,7 @@ final class FakeGateway: NodeGateway {
         try await output([OperationStage(name: "image", state: .running, done: 5, total: 10, unit: "bytes")])
     }
 
+    func trash(on node: NodeID) async throws -> [Leak] { state.withLock { $0.leaks } }
     func leaks(on node: NodeID) async throws -> [Leak] { state.withLock { $0.leaks } }
 
     func usage(on node: NodeID, without: Set<ImageID>) async throws -> NodeUsage {

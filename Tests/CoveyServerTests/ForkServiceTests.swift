@@ -145,7 +145,7 @@ extension TestServer {
                 ("stopped", .conflict, "vm stopped is stopped", "covey vm start stopped", { _ in }),
                 ("paused", .conflict, "vm paused is paused", "covey vm resume paused", { _ in }),
                 ("stopping", .conflict, "vm stopping is stopping", "covey vm wait stopping --for running", { _ in }),
-                ("deleting", .conflict, "vm deleting is being deleted", nil, { $0.deleting = true }),
+                ("deleting", .conflict, "vm deleting is being deleted", nil, { $0.markDeleted(because: .requested) }),
                 ("other", .unsupported, "the firecracker driver", "--driver qemu", { _ in }),
                 (
                     "share", .unsupported, "vm share has the shared directory /srv", "without --share",

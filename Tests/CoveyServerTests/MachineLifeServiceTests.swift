@@ -134,7 +134,7 @@ import Testing
             let crashed = try await test.addMachine("crashed", phase: .stopped).metadata.id
             let deleted = try await test.addMachine("deleted").metadata.id
             let machines = test.repositories.machines
-            _ = try await machines.updateSpec(deleted) { $0.deleting = true }
+            _ = try await machines.updateSpec(deleted) { $0.markDeleted(because: .requested) }
             _ = try await machines.updateSpec(stopped) { $0.wanted = .stopped }
             _ = try await machines.updateSpec(paused) { $0.wanted = .paused }
             _ = try await machines.updateSpec(down) { $0.onHostShutdown = .stayDown }

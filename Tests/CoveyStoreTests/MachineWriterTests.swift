@@ -38,7 +38,7 @@ private final class RacingStore: StoreWrapper {
     private func perform(_ write: Write, with writer: MachineWriter) async throws {
         switch write {
         case .status: try await writer.updateStatus { $0.phase = .scheduled }
-        case .spec: try await writer.updateSpec { $0.deleting = true }
+        case .spec: try await writer.updateSpec { $0.markDeleted(because: .requested) }
         case .operation: try await writer.operations.updateStatus(creation) { $0.state = .succeeded }
         case .run: _ = try await writer.beginRun(slots: 0, keeping: nil)
         case .removal: try await writer.remove()

@@ -72,7 +72,7 @@ struct RenamingTests {
         #expect(await code { _ = try await fixture.machines.rename(other, id, to: "x", requestID: "r") } == .notFound)
         #expect(try await fixture.rename("web", "web") == machine)
         #expect(try await fixture.store.currentRevision() == revision, "nothing was written")
-        _ = try await fixture.machines.updateSpec(machine.metadata.id) { $0.deleting = true }
+        _ = try await fixture.machines.updateSpec(machine.metadata.id) { $0.markDeleted(because: .requested) }
         #expect(await code { try await fixture.rename("web", "x") } == .conflict)
     }
 

@@ -36,7 +36,7 @@ import Testing
     func staleWrite() async throws {
         try await other.machines.updateStatus(id) { $0.restarts = 3 }
         #expect(try await writer.updateStatus { $0.restarts += 1 }.status.restarts == 4)
-        _ = try await other.machines.updateSpec(id) { $0.deleting = true }
+        _ = try await other.machines.updateSpec(id) { $0.markDeleted(because: .requested) }
         #expect(try await writer.updateStatus { $0.pid = 7 }.spec.deleting)
     }
 

@@ -35,6 +35,10 @@ tests:
         values: 0x60 1x60
       - series: covey_backup_overdue{job="covey",instance="a",tenant="default",vm="db"}
         values: 0x60 1x60
+      - series: covey_volume_unprotected{job="covey",instance="a",tenant="default",volume="data"}
+        values: 0x60 1x60
+      - series: covey_volume_backup_overdue{job="covey",instance="a",tenant="default",volume="data"}
+        values: 0x60 1x60
       - series: covey_quota_usage{job="covey",instance="a",item="vms"}
         values: 9x60 10x60
       - series: covey_quota_limit{job="covey",instance="a",item="vms"}
@@ -67,6 +71,8 @@ tests:
           - {labels: '{alertname="CoveyVMUnprotected"}', value: 1}
           - {labels: '{alertname="CoveyBackupFailed"}', value: 1}
           - {labels: '{alertname="CoveyBackupOverdue"}', value: 1}
+          - {labels: '{alertname="CoveyVolumeUnprotected"}', value: 1}
+          - {labels: '{alertname="CoveyVolumeBackupOverdue"}', value: 1}
           - {labels: '{alertname="CoveyQuotaAlmostUsed"}', value: 1}
           - {labels: '{alertname="CoveyTaskAttemptsLost"}', value: 1}
           - {labels: '{alertname="CoveyAPIErrors"}', value: 1}

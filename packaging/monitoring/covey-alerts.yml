@@ -81,6 +81,18 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The scheduled backup of {{ $labels.tenant }}/{{ $labels.vm }} is overdue. See covey vm inspect.
+      - alert: CoveyVolumeUnprotected
+        expr: max by (job, tenant, volume) (covey_volume_unprotected) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The volume {{ $labels.tenant }}/{{ $labels.volume }} has no current replica. See covey cluster status.
+      - alert: CoveyVolumeBackupOverdue
+        expr: max by (job, tenant, volume) (covey_volume_backup_overdue) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: No VM backs up the volume {{ $labels.tenant }}/{{ $labels.volume }}. See covey volume inspect.
       - alert: CoveyQuotaAlmostUsed
         expr: max by (job, tenant, item) (covey_quota_usage / (covey_quota_limit > 0)) > 0.9
         for: 15m

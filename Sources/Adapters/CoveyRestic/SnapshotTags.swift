@@ -25,11 +25,15 @@ enum SnapshotTags {
     private static let prefix = "covey."
 
     static func tags(of backup: Backup, _ part: Part) -> [String] {
-        [
+        let series =
+            backup.volumeIDs.map { "volume=\($0)" }
+            + [backup.service.map { "service=\($0)" }, backup.position.map { "position=\($0)" }].compactMap(\.self)
+        let own = [
             "backup=\(backup.id)", "part=\(part.rawValue)", "vm=\(backup.vm)", "vm-id=\(backup.vmID)",
             "tenant=\(backup.tenant)", "taken=\(backup.takenAt.milliseconds)", "size=\(backup.size.bytes)",
             "scheduled=\(backup.scheduled)",
-        ].map { prefix + $0 }
+        ]
+        return (own + series).map { prefix + $0 }
     }
 
     /// Reads the output of `restic snapshots --json`. Snapshots of other programs are left out.
@@ -50,19 +54,23 @@ enum SnapshotTags {
     }
 
     private static func read(_ tags: [String], store: String) -> (Backup, Part)? {
-        func value(_ name: String) -> String? {
+        func values(_ name: String) -> [String] {
             let start = "\(prefix)\(name)="
-            return tags.first { $0.hasPrefix(start) }.map { String($0.dropFirst(start.count)) }
+            return tags.filter { $0.hasPrefix(start) }.map { String($0.dropFirst(start.count)) }
         }
+        func value(_ name: String) -> String? { values(name).first }
         // Up to the year 9999, as the API's timestamps.
         guard let id = value("backup").flatMap({ BackupID($0) }), let part = value("part").flatMap(Part.init),
             let vm = value("vm"), let vmID = value("vm-id").flatMap({ MachineID($0) }), let tenant = value("tenant"),
             let taken = value("taken").flatMap({ Int64($0) }), (0..<253_402_300_800_000).contains(taken),
             let size = value("size").flatMap({ Int64($0) }), size >= 0
         else { return nil }
-        let backup = Backup(
+        var backup = Backup(
             id: id, store: store, vm: vm, vmID: vmID, tenant: tenant, takenAt: Timestamp(milliseconds: taken),
             size: ByteCount(size), scheduled: value("scheduled") == "true")
+        backup.volumeIDs = values("volume").compactMap { VolumeID($0) }.sorted()
+        backup.service = value("service")
+        backup.position = value("position")
         return (backup, part)
     }
 }

@@ -229,7 +229,7 @@ struct LayeredDisks: Sendable {
     }
 }
 
-extension RootDisks: LayeringDiskStore {
+extension RootDisks: LayeringDiskStore, LayerRemover {
     package func putLayer(at path: String, as layer: String, over image: StoredImage) async throws -> RootDisk {
         let below: [LayeredDisks.Layer]
         let file: LayeredDisks.Layer

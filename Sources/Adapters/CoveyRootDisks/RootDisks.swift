@@ -4,7 +4,7 @@ internal import CoveySystem
 internal import Glibc
 
 /// Root disks by the strategy that works best on this node. A disk that is there stays what it is.
-package struct RootDisks: MachineDiskStore {
+package struct RootDisks: MachineDiskStore, RootDiskStore {
     private let overlay = OverlayDisks()
     private let shared = FileDisks(.shared)
     private let copied = FileDisks(.sparse)

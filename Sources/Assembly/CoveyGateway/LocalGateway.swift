@@ -74,6 +74,11 @@ package struct LocalGateway: NodeGateway {
         return try await agent.leaks()
     }
 
+    package func trash(on node: NodeID) async throws -> [Leak] {
+        try await check(node)
+        return try await agent.trash()
+    }
+
     package func usage(on node: NodeID, without: Set<ImageID>) async throws -> NodeUsage {
         try await check(node)
         return try await agent.storage.usage(without: without)

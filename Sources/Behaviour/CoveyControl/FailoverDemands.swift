@@ -17,7 +17,7 @@ struct FailoverDemands {
             }
         }
         let replica = machine.replica?.node
-        if replica == nil, !mark.isConfirmed { try await checkArtifacts(of: machine, in: view) }
+        if machine.replica?.inherited != false, !mark.isConfirmed { try await checkArtifacts(of: machine, in: view) }
         return try await repositories.moves.demand(of: machine, for: replica, in: view)
     }
 
@@ -45,17 +45,22 @@ struct FailoverDemands {
     private func checkArtifacts(of machine: VirtualMachine, in view: ClusterView) async throws {
         let present = Set(view.members.filter(\.isPresent).map(\.node.metadata.id))
         if machine.status.standby.map(present.contains) == true { return }
-        func check(_ what: String, isRepeatable: Bool, owner: NodeID?) throws {
+        func check(_ what: String, _ id: String, isRepeatable: Bool, owner: NodeID?) async throws {
             guard !isRepeatable, let owner, !present.contains(owner) else { return }
+            // The node with an inherited replica has the artifacts of the VM's predecessor.
+            if let holder = machine.replica?.node {
+                let owned = try await repositories.inventories.contents(of: owner).items
+                if owned.contains(where: { $0.id == id && $0.otherHolders.contains(holder) }) { return }
+            }
             throw CoveyError(.conflict, "no other node is known to have its \(what)")
         }
         if let id = machine.spec.imageID {
             let image = try await repositories.images.get(id)
-            try check("image", isRepeatable: image.spec.isRepeatable, owner: image.status.node)
+            try await check("image", "\(id)", isRepeatable: image.spec.isRepeatable, owner: image.status.node)
         }
         if let id = machine.spec.kernelID {
             let kernel = try await repositories.kernels.get(id)
-            try check("kernel", isRepeatable: kernel.spec.isRepeatable, owner: kernel.status.node)
+            try await check("kernel", "\(id)", isRepeatable: kernel.spec.isRepeatable, owner: kernel.status.node)
         }
     }
 }

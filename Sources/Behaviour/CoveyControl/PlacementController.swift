@@ -70,7 +70,14 @@ package struct PlacementController: Sendable {
             guard let machine = waiting[demand.reservation.machine] else { continue }
             switch decision {
             case .place(let node): bindings[node, default: []].append(machine)
-            case .wait: postponed.append((machine, .wait, scheduler.explain(demand)))
+            case .wait:
+                // It fails over from there, with the replicas of its volumes.
+                let lost = try await ifFound { try await repositories.volumes.lostNode(of: machine, in: view) }
+                if let node = lost ?? nil {
+                    bindings[node, default: []].append(machine)
+                } else {
+                    postponed.append((machine, .wait, scheduler.explain(demand)))
+                }
             case .preempt(let node, let victims): postponed.append((machine, .preempt(node, victims: victims), []))
             }
         }

@@ -38,14 +38,14 @@ struct UnboundMachines {
         }
         let cancelled = operations.filter(\.spec.cancelRequested)
         let isDue: @Sendable (MachineSpec) -> Bool = { [now] spec in
-            spec.expiresAt.map { now >= $0 } == true && !(spec.protected && spec.isDeletedAtExpiry)
+            spec.expiresAt.map { now >= $0 } == true && !(spec.isProtected && spec.isDeletedAtExpiry)
         }
         if isDue(spec) {
             _ = try await repositories.machines.updateSpec(id) { if isDue($0) { $0.expire() } }
             return false
         }
         if cancelled.contains(where: { $0.spec.kind == .createMachine }) {
-            _ = try await repositories.machines.updateSpec(id) { $0.deleting = true }
+            _ = try await repositories.machines.updateSpec(id) { $0.markDeleted(because: .failedCreation) }
             return false
         }
         if spec.wanted != .stopped,

@@ -91,14 +91,8 @@ package protocol ImageLibrary: Sendable {
     /// The directory of each image on this node.
     func imagePaths() async throws -> [ImageID: String]
 
-    /// Removes an image; idempotent.
-    func remove(_ id: ImageID) async throws
-
     /// Forgets what was kept for making an image from a source, such as credentials; idempotent.
     func release(_ source: ImageSpec.Source) async throws
-
-    /// Removes half-made files, and finished ones of no id in `keeping`. Returns what it removed.
-    func sweep(keeping: Set<ImageID>) async throws -> [String]
 }
 
 /// The files of a kernel.
@@ -162,10 +156,4 @@ package protocol KernelLibrary: Sendable {
 
     /// The directory of each kernel on this node.
     func kernelPaths() async throws -> [KernelID: String]
-
-    /// Removes a kernel; idempotent.
-    func remove(_ id: KernelID) async throws
-
-    /// Removes half-made files, and finished ones of no id in `keeping`. Returns what it removed.
-    func sweep(keeping: Set<KernelID>) async throws -> [String]
 }

@@ -27,6 +27,25 @@ package enum CopyPart: Hashable, Sendable {
     case end
 }
 
+/// The hash of one block of a copy's file. A block of zeros has none.
+package struct BlockDigest: Hashable, Sendable {
+    /// The size of a block in bytes. Both nodes must agree on it.
+    package static let size: Int64 = 256 << 10
+
+    package var file: String
+    package var offset: Int64
+    package var value: [UInt8]
+
+    package init(file: String, offset: Int64, value: [UInt8]) {
+        self.file = file
+        self.offset = offset
+        self.value = value
+    }
+}
+
+/// Takes digests, some at a time.
+package typealias DigestSink = @Sendable ([BlockDigest]) async throws -> Void
+
 /// Takes the parts of a copy, in order.
 package typealias CopySink = @Sendable (CopyPart) async throws -> Void
 
@@ -84,6 +103,9 @@ package protocol MachinePeers: Sendable {
         _ header: CopyHeader, to node: NodeID, _ produce: @escaping @Sendable (CopySink) async throws -> Void
     ) async throws
 
+    /// Calls ``MachineReceiver/digests(of:to:)`` on a node. Errors: also ``ErrorCode/unsupported`` for an older version.
+    func digests(of header: CopyHeader, on node: NodeID, to sink: @escaping DigestSink) async throws
+
     /// Calls ``MachineReceiver/takeOver(_:from:over:)`` on a node, and runs `body` with this end of the connection.
     func migrate<T: Sendable>(
         _ header: CopyHeader, to node: NodeID, _ body: @escaping @Sendable (LiveLink) async throws -> T
@@ -100,6 +122,9 @@ package protocol MachineReceiver: Sendable {
 
     /// Stores a copy, wholly or not at all. Errors: ``ErrorCode/conflict`` if its base or its sender is out of date.
     func receive(_ header: CopyHeader, from sender: NodeID, next: () async throws -> CopyPart?) async throws
+
+    /// Hashes the disks of a copy. Errors: ``ErrorCode/notFound`` or ``ErrorCode/conflict`` if that copy is not here.
+    func digests(of header: CopyHeader, to sink: @escaping DigestSink) async throws
 
     /// Receives a running VM, binds it to this node and resumes it. After an error the store says who has the VM.
     func takeOver(_ header: CopyHeader, from sender: NodeID, over link: LiveLink) async throws

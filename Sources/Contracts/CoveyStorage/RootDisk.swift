@@ -43,7 +43,7 @@ package struct RootDisk: Hashable, Codable, Sendable {
 
 /// Copy-on-write disks over an image. A disk is named by a path without an extension, below which its store puts
 /// what it needs (`PATH.qcow2`, `PATH.raw`, …), in a folder that is there.
-package protocol RootDiskStore: Sendable {
+package protocol RootDiskLibrary: Sendable {
     /// Makes a disk over an image; or returns the one that is there, grown where it is smaller than asked.
     ///
     /// - Parameters:
@@ -67,13 +67,13 @@ package protocol RootDiskStore: Sendable {
 
     /// Lets go of what the host holds for a disk that no VMM uses any more; its content stays. Idempotent.
     func release(at path: String) async throws
-
-    /// Removes a disk with what was half-made of it; idempotent.
-    func remove(at path: String) async throws
 }
 
+/// One strategy for root disks.
+package protocol RootDiskStore: RootDiskLibrary, DiskRemover {}
+
 /// A store that chooses the size and the strategy of VMs' root disks.
-package protocol MachineDiskStore: RootDiskStore {
+package protocol MachineDiskStore: RootDiskLibrary {
     /// Returns a VM's disk, and creates it if there is none.
     ///
     /// - Parameters:
@@ -81,7 +81,7 @@ package protocol MachineDiskStore: RootDiskStore {
     ///   - image: The image below it.
     ///   - size: The minimum size. Nil leaves an existing disk as it is, and gives a new one the default size.
     ///   - driver: The driver that must be able to open a new disk.
-    /// - Throws: As ``RootDiskStore/create(at:over:size:)``.
+    /// - Throws: As ``RootDiskLibrary/create(at:over:size:)``.
     func provision(at path: String, over image: StoredImage, size: ByteCount?, for driver: DriverName) async throws
         -> RootDisk
 
@@ -105,13 +105,13 @@ package protocol FileSystemResizer: Sendable {
 }
 
 /// A store whose disks can have layers in common.
-package protocol LayeringDiskStore: RootDiskStore {
+package protocol LayeringDiskStore: RootDiskLibrary {
     /// Makes what a disk holds a layer that nobody is to write to any more, and puts an empty overlay over it in its place.
     /// Who has the disk open goes on writing to the layer; until this returns the disk is what it was.
     ///
     /// - Parameters:
     ///   - path: The disk's name; it has one.
-    ///   - layer: Where the layer is to lie, without an extension, on the same file system; it is removed by ``dropLayer(_:)``.
+    ///   - layer: Where the layer is to lie, without an extension, on the same file system; it is removed by ``LayerRemover``.
     ///   - image: What the disk stands on.
     /// - Returns: The disk as it is from now on.
     /// - Throws: ``ErrorCode/unsupported`` for one that cannot have layers, ``ErrorCode/exhausted`` on a full disk.
@@ -149,9 +149,6 @@ package protocol LayeringDiskStore: RootDiskStore {
     /// Checks that none of the files of a disk that nobody writes to is missing or truncated. It reads only metadata.
     /// Errors: ``ErrorCode/corrupt``.
     func verify(at path: String, over image: StoredImage) async throws
-
-    /// Removes a layer; idempotent. No disk may stand on it.
-    func dropLayer(_ layer: String) async throws
 
     /// How many layers a disk needs: those of ``layers(at:)`` without what was merged into another one of them.
     func depth(at path: String) async throws -> Int

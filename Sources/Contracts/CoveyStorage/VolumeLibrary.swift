@@ -51,9 +51,6 @@ package protocol VolumeLibrary: Sendable {
     /// Makes a volume larger; one that is as large already stays. Errors: ``ErrorCode/invalid`` as ``create(_:size:format:label:)``.
     func grow(_ id: VolumeID, to size: ByteCount) async throws -> StoredVolume
 
-    /// Removes a volume; idempotent.
-    func remove(_ id: VolumeID) async throws
-
     /// Removes half-made volumes and those on their way out. A whole one is never removed here. Returns what it removed.
     func sweep() async throws -> [String]
 

@@ -134,6 +134,8 @@ struct DaemonCommand: AsyncParsableCommand {
         settings.node.proxy = configuration.guestProxy
         settings.node.kernelArguments = configuration.guestKernelArguments
         settings.node.bootTemplates = configuration.bootTemplates
+        settings.node.trashTime = .seconds(configuration.trashHours * 3600)
+        settings.node.trashLimit = configuration.trashLimit
         settings.registries = RegistrySettings(
             plainHTTP: configuration.registryPlainHTTP, mirrors: configuration.registryMirrors,
             authorities: configuration.registryAuthorities.map { [$0] } ?? [])

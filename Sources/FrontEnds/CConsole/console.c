@@ -157,6 +157,9 @@ static const covey_text_file files[] = {
     {"views/tokens.js", (const char *)(const unsigned char[]){
 #embed "console/views/tokens.js" suffix(, 0)
     }},
+    {"views/trash.js", (const char *)(const unsigned char[]){
+#embed "console/views/trash.js" suffix(, 0)
+    }},
     {"views/vm-actions.js", (const char *)(const unsigned char[]){
 #embed "console/views/vm-actions.js" suffix(, 0)
     }},

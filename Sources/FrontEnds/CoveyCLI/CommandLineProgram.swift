@@ -140,7 +140,7 @@ struct RootCommand: AsyncParsableCommand {
                     name: "System",
                     subcommands: [
                         OperationCommand.self, SystemCommand.self, ConfigCommand.self,
-                        DoctorCommand.self, VersionCommand.self, CompletionCommand.self,
+                        DoctorCommand.self, TrashCommand.self, VersionCommand.self, CompletionCommand.self,
                     ] + CommandLineProgram.extra),
             ])
     }

@@ -71,6 +71,10 @@ package struct DaemonConfiguration: Hashable, Sendable {
     package var guestKernelArguments: [String]
     /// How many boot templates are kept.
     package var bootTemplates: Int
+    /// How long superseded data stays in the trash.
+    package var trashHours: Int
+    /// The most that each tenant has of it.
+    package var trashLimit: ByteCount
     /// A PEM file of further authorities that machines trust; nil is none.
     package var guestCA: String?
     /// Where state is kept: an address that begins with `etcd://`, or `etcd` for a member of the root's own; nil is

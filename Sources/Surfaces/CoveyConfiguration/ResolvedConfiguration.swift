@@ -64,6 +64,8 @@ package struct ResolvedConfiguration: Sendable {
             taps: try reader.number(.networkTaps, 0...256), guestProxy: try reader.text(.guestProxy),
             guestKernelArguments: try reader.kernelArguments(),
             bootTemplates: try reader.number(.machineBootTemplates, 0...256),
+            trashHours: try reader.number(.trashHours, 0...8760),
+            trashLimit: try reader.size(.trashLimit, .mebibytes(1)...(.gibibytes(1 << 20))),
             guestCA: try reader.path(.guestCA), store: try reader.store(), nodeName: try reader.nodeName(),
             etcdListen: try reader.memberAddress(), etcdJoin: try reader.members(),
             etcdAuthority: try reader.path(.etcdAuthority), clusterTimeout: try reader.number(.clusterTimeout, 3...600),
@@ -376,6 +378,8 @@ private struct SettingReader {
         case .logLevel: "info"
         case .machineAccel: "auto"
         case .machineBootTemplates: "8"
+        case .trashHours: "24"
+        case .trashLimit: "50G"
         case .machineCPUs: "1"
         case .machineDriver: "qemu"
         case .machineMemory: "256M"

@@ -34,7 +34,7 @@ extension StackField {
         StackField("build", .text(), "debian:bookworm", about: "Source to build: debian or debian:SUITE."),
     ]
 
-    static let ofMachines = MachineField.all.map(\.key)
+    static let ofMachines = MachineField.all.map(\.key) + backupSchedule
     static let ofServices = serviceSettings + ofMachines
 
     /// The keys of a service whose change replaces no replica.
@@ -44,6 +44,21 @@ extension StackField {
         time("minReady", .seconds(10), about: "How long a new replica must stay ready before an old one leaves."),
         time("progressDeadline", .seconds(300), about: "How long a new replica may take to get ready."),
         time("drainTimeout", .seconds(30), about: "How long an old replica may keep its connections."),
+    ]
+
+    /// The keys of `covey backup schedule`. Their change replaces no VM.
+    package static let backupSchedule = [
+        StackField(
+            "backupEvery", .text(), "1h", standard: .text("none"),
+            about: "Interval between backups, from 1m to 366d, or none. It needs backupKeep."
+        ) { text in
+            guard text != "none" else { return [text] }
+            guard let every = Duration(text: text), (Duration.seconds(60)...(.seconds(366 * 86_400))).contains(every)
+            else { return nil }
+            return [every.text]
+        },
+        StackField("backupKeep", .number(1...1000), "48", about: "Number of scheduled backups to keep."),
+        StackField("backupStore", .text(), "offsite", about: "The backup store, if there are several."),
     ]
 
     private static func time(_ name: String, _ standard: Duration, about: String) -> StackField {

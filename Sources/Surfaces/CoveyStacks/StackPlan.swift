@@ -81,6 +81,7 @@ package struct StackPlan: Hashable, Sendable {
         _ declared: StackResource, _ existing: StackResource?, _ stack: String, _ permissions: Permissions
     ) throws(CoveyError) -> StackStep {
         let what = "\(declared.kind.singular) \(declared.name)"
+        try declared.keepingProtection(of: existing).checkSchedule()
         guard let existing else {
             return StackStep(action: .create, resource: declared, there: nil, differences: [])
         }
@@ -116,7 +117,9 @@ package struct StackPlan: Hashable, Sendable {
                     ? "use --replace to recreate it from its image; its root disk will be lost"
                     : "remove it first, or give it another name")
         }
-        return StackStep(action: .replace, resource: declared, there: existing, differences: differences)
+        return StackStep(
+            action: .replace, resource: declared.keepingProtection(of: existing), there: existing,
+            differences: differences)
     }
 
     private static func checkGrowth(_ difference: StackStep.Difference, of what: String) throws(CoveyError) {

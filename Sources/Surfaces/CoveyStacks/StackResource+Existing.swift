@@ -43,6 +43,7 @@ extension StackResource {
         }
         self.init(.machines, machine.metadata, fields)
         unsaid = Self.unsaid(spec)
+        show(spec.backups)
     }
 
     /// The same for a service.
@@ -53,6 +54,14 @@ extension StackResource {
         fields["minReady"] = .text(service.spec.minReady.text)
         fields["progressDeadline"] = .text(service.spec.progressDeadline.text)
         fields["drainTimeout"] = .text(service.spec.drainTimeout.text)
+        show(service.spec.backups)
+    }
+
+    private mutating func show(_ schedule: BackupSchedule?) {
+        guard let schedule else { return }
+        fields["backupEvery"] = .text(schedule.every.text)
+        fields["backupKeep"] = .number(Int64(schedule.keep))
+        fields["backupStore"] = .text(schedule.store)
     }
 
     private static func unsaid(_ spec: MachineSpec) -> [String] {

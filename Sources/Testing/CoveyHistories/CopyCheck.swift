@@ -14,10 +14,10 @@ struct CopyCheck {
     mutating func run(_ records: Records, after old: Records, faulty: Set<String>, files: () -> HostFiles)
         throws(Violation)
     {
-        // An operator has ended the replication.
+        // An operator has ended the replication, or has given the volume to a VM without it.
         for machine in records.machines where machine.spec.replicationInterval == nil {
             let before = old.machines.first { $0.metadata.id == machine.metadata.id }
-            guard before?.spec.replicationInterval != nil || machine.spec.service != nil else { continue }
+            guard before?.spec.replicationInterval != nil || !machine.spec.claimsAtStart else { continue }
             for id in machine.spec.volumeIDs { nodes[id] = nil }
         }
         for machine in records.machines where machine.isReplicated && faulty.isEmpty {

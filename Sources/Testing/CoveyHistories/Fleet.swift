@@ -46,7 +46,7 @@ package protocol Fleet: Sendable {
 /// What resources are made from.
 package struct Materials: Sendable {
     package let image: String
-    let kernel: String
+    package let kernel: String
     let diskMebibytes: Int
     let isSimulated: Bool
 
@@ -78,9 +78,9 @@ package enum HostEvent: String, Sendable {
 /// How a command ended.
 package struct Reply: Sendable {
     /// Nil if it was given up.
-    let code: Int32?
-    let output: String
-    let error: String
+    package let code: Int32?
+    package let output: String
+    package let error: String
 
     /// Puts the parts together.
     package init(code: Int32?, output: String, error: String) {

@@ -25,7 +25,7 @@ package struct HostFiles {
     func markers() -> [String: [String]] {
         var found: [String: [String]] = [:]
         // A file may be deleted while it is looked at.
-        for path in paths where !path.hasSuffix(".json") {
+        for path in paths where !path.hasSuffix(".json") && !Self.isInTrash(path) {
             let marker = Self.marker(in: (try? SimulatedDisk.firstSector(of: "\(directory)/\(path)")) ?? [])
             if !marker.isEmpty { found[marker, default: []].append(path) }
         }
@@ -34,19 +34,25 @@ package struct HostFiles {
 
     /// Whether a file's path has an id in it.
     func has(_ id: String, under prefix: String = "") -> Bool {
-        paths.contains { $0.hasPrefix(prefix) && $0.split(separator: "/").contains { $0.hasPrefix(id) } }
+        paths.contains {
+            $0.hasPrefix(prefix) && !Self.isInTrash($0) && $0.split(separator: "/").contains { $0.hasPrefix(id) }
+        }
     }
 
     /// Whether a host has a volume or a complete replica of it, outside the trash.
     func hasCopy(of id: VolumeID, on host: String) -> Bool {
         paths.contains { path in
             let parts = path.split(separator: "/")
-            guard parts.first == host[...], !parts.contains(where: { $0 == ".trash" || $0.hasSuffix(".new") }) else {
+            guard parts.first == host[...], !Self.isInTrash(path), !parts.contains(where: { $0.hasSuffix(".new") })
+            else {
                 return false
             }
             return parts.suffix(2) == ["\(id)", "volume.img"] || parts.last == "volume-\(id)"
         }
     }
+
+    /// What is there expires, so it does not count as a copy.
+    private static func isInTrash(_ path: String) -> Bool { path.split(separator: "/").contains(".trash") }
 
     private mutating func add(_ path: String) {
         switch try? FileFacts("\(directory)/\(path)").kind {

@@ -43,6 +43,6 @@ extension Operator {
             let reply = try await run(Step(host: host, action: .covey(["backup", "ls", "-o", "json"], .nothing))),
             reply.code == 0
         else { return nil }
-        return try JSONDecoder().decode([Backup].self, from: Data(reply.output.utf8))
+        return try JSONDecoder().decode([String: [Backup]].self, from: Data(reply.output.utf8))["items"]
     }
 }

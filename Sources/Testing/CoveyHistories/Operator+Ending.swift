@@ -123,6 +123,7 @@ extension Operator {
         }
         for host in records.members {
             let listing = try await fleet.covey(["doctor", "--leaks", "-q"], on: host)
+            _ = try await fleet.covey(["trash", "purge", "--superseded", "--node", host], on: host)
             for leak in listing.output.split(separator: "\n") {
                 _ = try await fleet.covey(["doctor", "--leaks", "--purge", String(leak)], on: host)
             }

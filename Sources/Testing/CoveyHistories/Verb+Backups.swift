@@ -15,6 +15,11 @@ extension Verb {
             let name = try draw.pick(machines.map(\.metadata.name).sorted())
             return try draw.covey("backup schedule \(name) --every 2m --keep \(BackupCheck.keep)")
         },
+        Verb("backup schedule of a service", 4, "Backups/ScheduleService") { draw in
+            try draw.require(draw.materials.isSimulated && draw.records.machines.allSatisfy { $0.spec.backups == nil })
+            let name = try draw.pick(draw.records.services).metadata.name
+            return try draw.covey("backup schedule \(name) --every 2m --keep \(BackupCheck.keep)")
+        },
         Verb("backup rm", 4, "Backups/Delete") { draw in
             try draw.covey("backup rm \(try draw.backupID())")
         },

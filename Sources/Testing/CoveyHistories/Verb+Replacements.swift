@@ -15,7 +15,7 @@ extension Verb {
                     image: \(try draw.image())
                     memory: \(memory)
                     disk: \(draw.materials.diskMebibytes * 2)M
-                    args: ["/bin/sh", "\(draw.name("version"))"]
+                    args: ["sleep", "\(draw.name("100000"))"]
                     volumes: ["\(volume):/data"]
                     onPartition: stop
                     replicate: 1h

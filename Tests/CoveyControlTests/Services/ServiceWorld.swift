@@ -126,7 +126,8 @@ struct ServiceWorld {
         case .create(let slot): try create(slot)
         case .makeRoom(let id, _): try perform(.advance(id, to: .withdrawing))
         case .advance(let id, let step): state.replicas[try index(id)].spec.service?.departure = step
-        case .delete(let id): state.replicas[try index(id)].spec.deleting = true
+        case .delete(let id): state.replicas[try index(id)].spec.markDeleted(because: .requested)
+        case .backUp, .schedule: throw CoveyError(.failure, "it has no backups")
         case .rollBack(let reason): try rollBack(because: reason)
         case .removeService: throw CoveyError(.failure, "nobody has deleted it")
         }

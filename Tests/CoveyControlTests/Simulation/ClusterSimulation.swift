@@ -244,7 +244,7 @@ final class ClusterSimulation: @unchecked Sendable {
 
     func delete(_ id: MachineID) async {
         deleted.insert(id)
-        await update(id) { $0.deleting = true }
+        await update(id) { $0.markDeleted(because: .requested) }
     }
 
     func update(_ id: MachineID, _ change: @Sendable (inout MachineSpec) -> Void) async {

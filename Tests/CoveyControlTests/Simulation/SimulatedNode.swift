@@ -316,7 +316,7 @@ final class SimulatedNode: @unchecked Sendable {
         case .delete:
             try await stop(machine, because: .stopped, writer)
             try await writer.remove(result: results[id])
-        case .markForDeletion: try await writer.updateSpec { $0.deleting = true }
+        case .markForDeletion: try await writer.updateSpec { $0.markDeleted(because: .requested) }
         case .nothing where status.unscheduled?.reason == Condition.preempted:
             world.count("preempted")
             try await writer.updateSpec { $0.restartRequest = spec.restartRequest + 1 }
@@ -360,7 +360,9 @@ final class SimulatedNode: @unchecked Sendable {
             guard vmms[id]?.isRunning == true else { return }
             results[id] = time.chance(80) ? AttemptResult(.succeeded, exitCode: 0) : AttemptResult(.failed, exitCode: 1)
         }
-        try await writer.updateSpec { ($0.wanted, $0.deleting) = (.stopped, true) }
+        try await writer.updateSpec {
+            $0.wanted = .stopped; $0.markDeleted(because: .requested)
+        }
     }
 
     // MARK: Migration

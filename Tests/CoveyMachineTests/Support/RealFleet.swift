@@ -29,7 +29,7 @@ final class RealFleet: Fleet {
     init(_ cluster: LocalCluster) async throws {
         self.cluster = cluster
         try await runScript(
-            #"mkdir -p "$1/bin"; cd "$1/bin"; cp /bin/busybox .; for name in sh cat dd head tr awk fsfreeze; do ln -s busybox $name; done"#,
+            #"mkdir -p "$1/bin"; cd "$1/bin"; cp /bin/busybox .; for name in sh cat dd head tr awk sleep fsfreeze; do ln -s busybox $name; done"#,
             materials.image)
         try await cluster.form()
     }

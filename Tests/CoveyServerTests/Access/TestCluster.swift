@@ -39,6 +39,7 @@ struct TestCluster: Sendable {
         ) throws { throw no }
         func prepare(for machine: MachineID, restoring run: [UInt8]?) throws -> Bool { throw no }
         func receive(_ header: CopyHeader, from sender: NodeID, next: () async throws -> CopyPart?) throws { throw no }
+        func digests(of header: CopyHeader, to sink: @escaping DigestSink) throws { throw no }
         func takeOver(_ header: CopyHeader, from sender: NodeID, over link: LiveLink) throws { throw no }
     }
 

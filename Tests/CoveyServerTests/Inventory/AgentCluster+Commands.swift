@@ -104,7 +104,9 @@ extension AgentCluster {
 
     func start(_ id: MachineID) async throws { try await request(id, .startMachine) { $0.wantStart(cold: false) } }
 
-    func delete(_ id: MachineID) async throws { try await request(id, .deleteMachine) { $0.deleting = true } }
+    func delete(_ id: MachineID) async throws {
+        try await request(id, .deleteMachine) { $0.markDeleted(because: .requested) }
+    }
 
     func migrate(_ id: MachineID, to target: Host, _ mode: MigrationMode) async throws {
         let machine = try await repositories.machines.get(id)

@@ -75,6 +75,10 @@ final class AgentCluster: Sendable {
             try await cluster.host(node).agent.receiver.receive(header, from: local) { await parts.next() }
         }
 
+        func digests(of header: CopyHeader, on node: NodeID, to sink: @escaping DigestSink) async throws {
+            try await cluster.host(node).agent.receiver.digests(of: header, to: sink)
+        }
+
         func migrate<T: Sendable>(
             _ header: CopyHeader, to node: NodeID, _ body: @escaping @Sendable (LiveLink) async throws -> T
         ) async throws -> T {

@@ -4,7 +4,7 @@ import CoveySystem
 import CoveyTesting
 
 /// Simulated images and kernels, each of which is an empty directory on the nodes that have it.
-struct DirectoryArtifacts: ImageLibrary, KernelLibrary, ArtifactFetcher {
+struct DirectoryArtifacts: ImageLibrary, KernelLibrary, ImageRemover, KernelRemover, ArtifactFetcher {
     let base: SimulatedArtifacts
     /// The node's directory. Those of the other nodes are beside it.
     let root: String

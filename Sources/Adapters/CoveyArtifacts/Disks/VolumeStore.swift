@@ -5,7 +5,7 @@ internal import CoveySystem
 internal import Glibc
 
 /// Volumes as sparse files: `ID/volume.img`, `.new-ID` while it is made, `.gone-ID` while it is removed.
-package struct VolumeStore: VolumeLibrary {
+package struct VolumeStore: VolumeLibrary, VolumeRemover {
     private static let file = "volume.img"
     private static let staged = ".new-"
     private static let removed = ".gone-"

@@ -3,7 +3,7 @@ package import CoveyStorage
 internal import CoveySystem
 
 /// Images on this host, one folder each with an ext4 file.
-package struct ImageStore: ImageLibrary {
+package struct ImageStore: ImageLibrary, ImageRemover {
     private static let fileName = "root.ext4"
 
     let folder: ArtifactFolder<Image, ImageManifest>

@@ -5,7 +5,7 @@ internal import Glibc
 internal import Synchronization
 
 /// Kernels on this host, one folder each: the ELF file, an initramfs with the guest agent, and the tools disk.
-package struct KernelStore: KernelLibrary {
+package struct KernelStore: KernelLibrary, KernelRemover {
     let folder: ArtifactFolder<Kernel, KernelManifest>
     let agent: String
     let mirror: String?

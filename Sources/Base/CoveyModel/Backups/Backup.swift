@@ -16,6 +16,12 @@ package struct Backup: Hashable, Codable, Sendable {
     package var size: ByteCount
     /// Whether a schedule made it, and so may delete it.
     package var scheduled: Bool
+    /// The volumes that the VM could write to. Release 0.3.0 did not record them, nor the next two.
+    @EmptyWhenAbsent package var volumeIDs: [VolumeID] = []
+    /// The VM's service.
+    package var service: String?
+    /// The VM's place in its service or stack, which its successor takes.
+    package var position: String?
     /// Nil in a list.
     package var contents: BackupContents?
 

@@ -9,6 +9,8 @@ package struct BackupSchedule: Hashable, Codable, Sendable {
     package var since: Timestamp
     /// Backups from before this instant never expire. A restore of the cluster's state sets it.
     package var retainsBefore: Timestamp?
+    /// Whether a service has it, and keeps the schedules of its VMs equal to it.
+    @FalseWhenAbsent package var ofService = false
 
     /// Errors: ``ErrorCode/invalid``.
     package init(store: String, every: Duration, keep: Int, since: Timestamp) throws(CoveyError) {
@@ -26,12 +28,21 @@ package struct BackupSchedule: Hashable, Codable, Sendable {
 
     package var every: Duration { .milliseconds(everyMilliseconds) }
 
+    /// Whether another one makes and keeps the same backups.
+    package func hasSettings(of other: BackupSchedule) -> Bool {
+        store == other.store && everyMilliseconds == other.everyMilliseconds && keep == other.keep
+    }
+
     /// Those of a store's complete backups that exceed ``keep``.
     ///
-    /// - Parameter newest: The one that was just made, which stays even if a clock has gone back.
-    package func expired(among backups: [Backup], after newest: Backup) -> [BackupID] {
+    /// - Parameters:
+    ///   - newest: The one that was just made, which stays even if a clock has gone back.
+    ///   - predecessors: Deleted VMs whose backups count too.
+    package func expired(among backups: [Backup], after newest: Backup, predecessors: Set<MachineID> = []) -> [BackupID]
+    {
         backups
-            .filter { $0.scheduled && $0.vmID == newest.vmID && $0.tenant == newest.tenant && $0.id != newest.id }
+            .filter { $0.vmID == newest.vmID || predecessors.contains($0.vmID) }
+            .filter { $0.scheduled && $0.tenant == newest.tenant && $0.id != newest.id }
             .filter { $0.takenAt >= retainsBefore ?? $0.takenAt }
             .sorted { $0.takenAt < $1.takenAt }
             .dropLast(keep - 1).map(\.id)

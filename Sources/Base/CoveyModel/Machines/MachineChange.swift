@@ -96,6 +96,11 @@ package struct MachineChange: Hashable, Sendable {
                 .conflict, "vm \(name) was created with --rm and is deleted when it stops",
                 remedy: "create a VM without --rm", resource: ResourceReference("vm", name))
         }
+        guard !protected || machine.spec.role.allows(.protection) else {
+            throw CoveyError(
+                .conflict, "vm \(name) belongs to a task or a service, which deletes it",
+                remedy: "keep the data in a volume", resource: ResourceReference("vm", name))
+        }
         machine.spec.protected = protected
     }
 

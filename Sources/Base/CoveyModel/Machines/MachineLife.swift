@@ -100,10 +100,13 @@ extension MachineSpec {
     /// Whether the end of its time to live deletes it.
     package var isDeletedAtExpiry: Bool { onExpiry ?? .delete == .delete }
 
-    /// Requests what ``onExpiry`` says.
-    package mutating func expire() {
-        if isDeletedAtExpiry { deleting = true } else { expiresAt = nil }
+    /// Requests what ``onExpiry`` says. Returns false, and changes nothing, if that would delete a protected VM.
+    @discardableResult
+    package mutating func expire() -> Bool {
+        if isDeletedAtExpiry, !markDeleted(because: .expired) { return false }
+        if !isDeletedAtExpiry { expiresAt = nil }
         if wanted != .stopped, onExpiry == .suspend { (suspends, forceStop, startsCold) = (true, false, false) }
         wanted = .stopped
+        return true
     }
 }

@@ -72,8 +72,10 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     package var startRequest: Int64
     /// Incremented by each `restart`.
     package var restartRequest: Int64
-    /// Whether the VM is being deleted.
-    package var deleting: Bool
+    /// Whether the VM is being deleted. See ``markDeleted(because:)``.
+    package private(set) var deleting: Bool
+    /// The name of its ``DeletionReason``; nil if an older version has marked it.
+    package private(set) var deletionReason: String?
     /// A free-form description.
     package var description: String?
     /// Whether deletion is refused.
@@ -168,6 +170,22 @@ package struct MachineSpec: Hashable, Codable, Sendable {
         _startAtBoot = FalseWhenAbsent(wrappedValue: false)
         _suspends = FalseWhenAbsent(wrappedValue: false)
         _startsCold = FalseWhenAbsent(wrappedValue: false)
+    }
+
+    /// Asks for the VM's deletion, and is the only way to. Returns false, and changes nothing, if it is protected.
+    @discardableResult
+    package mutating func markDeleted(because reason: DeletionReason) -> Bool {
+        if deleting { return true }
+        guard !isProtected || reason == .failedCreation else { return false }
+        deleting = true
+        deletionReason = reason.rawValue
+        return true
+    }
+
+    /// Sets what a message or another spec says about its deletion.
+    package mutating func copyDeletion(isDeleting: Bool, reason: String?) {
+        deleting = isDeleting
+        deletionReason = reason
     }
 
     /// How long a stop may take before it is forced.

@@ -29,6 +29,8 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case secrets
     /// Services, and changing a VM's kernel.
     case services
+    /// Replicas of volumes that no VM replicates, and the backup schedules of services.
+    case volumeProtection = "volume-protection"
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

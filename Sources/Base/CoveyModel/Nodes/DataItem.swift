@@ -58,7 +58,7 @@ extension VirtualMachine {
     /// Whether a new root disk would replace data. A failover without a replica starts from the image, and says so.
     package var needsExistingDisk: Bool {
         status.conditions.contains { $0.type == .diskMissing }
-            || status.runGeneration > 0 && status.move?.hasCopy != false
+            || status.runGeneration > 0 && status.move?.hasCopy != false && status.move?.lacksRootDisk != true
     }
 }
 

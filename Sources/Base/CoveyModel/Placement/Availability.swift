@@ -14,6 +14,8 @@ package struct ReplicaStatus: Hashable, Codable, Sendable {
     package var afterRun: Int64?
     /// Whether the VM has been stopped, or its disks have been changed without a run, since it was taken.
     @FalseWhenAbsent package var outdated = false
+    /// Whether it consists of the replicas that its volumes had before the VM's first run, and so has no root disk.
+    @FalseWhenAbsent package var inherited = false
 
     /// Describes a replica.
     package init(
@@ -89,7 +91,7 @@ extension MachineSpec {
             }
         }
         guard isHighlyAvailable else { return }
-        guard task == nil, pool == nil else {
+        guard role.allows(.failover) else {
             throw CoveyError(.invalid, "the VM of a task or a pool cannot fail over", remedy: "omit --ha")
         }
         guard shares.isEmpty else {

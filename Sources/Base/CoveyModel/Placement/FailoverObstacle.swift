@@ -61,7 +61,9 @@ extension VirtualMachine {
         if spec.replicationInterval == nil, spec.volumes.isEmpty { return spec.hold == nil ? nil : .shutDown }
         guard let replica, Set(spec.volumeIDs).isSubset(of: replica.volumes) else { return .incomplete }
         if hasFinalReplica { return nil }
-        if replica.outdated || spec.hold != nil || spec.wanted == .stopped { return .outdated }
+        // Its service has stopped it only to start another, so the loss of its host is a crash like any other.
+        let isReplaced = spec.service?.departure != nil && !(replica.inherited && replica.outdated)
+        if spec.hold != nil || !isReplaced && (replica.outdated || spec.wanted == .stopped) { return .outdated }
         guard let limit = spec.maxReplicaAge, let lag = replicaLag(at: now), lag > limit else { return nil }
         return .tooOld(limit: limit)
     }
@@ -69,7 +71,9 @@ extension VirtualMachine {
     /// What a failover would start it from, and what that loses: `its replica of …: up to 42s of writes are lost`.
     package func failoverSource(at now: Timestamp) -> String {
         guard let replica, let lag = replicaLag(at: now) else { return "its image" }
-        let start = "its replica of \(replica.takenAt)"
+        let start =
+            (replica.inherited ? "its image, and its volumes' replica" : "its replica") + " of \(replica.takenAt)"
+        if hasFinalReplica, replica.inherited { return "\(start): no writes are lost" }
         if hasFinalReplica { return "\(start), which was taken after it had stopped: no writes are lost" }
         if replica.afterRun == status.runGeneration { return "\(start): later changes of its disks are lost" }
         return "\(start): up to \(Duration.seconds(lag.components.seconds + 1).text) of writes are lost"

@@ -57,6 +57,8 @@ package struct MachineMove: Hashable, Codable, Sendable {
     package var at: Timestamp
     /// Whether the new node has a copy of its disks. Otherwise it starts from its image.
     package var hasCopy: Bool
+    /// Whether that copy has only its volumes, so that its root disk starts from its image.
+    @FalseWhenAbsent package var lacksRootDisk = false
     /// The volumes that moved with it.
     package var volumes: [VolumeID]
     /// The run that took over from the one before it; nil unless the move was live.
@@ -73,7 +75,11 @@ package struct MachineMove: Hashable, Codable, Sendable {
 
     /// A move that a restore has found.
     package init(number: Int64, at: Timestamp, hasCopy: Bool, volumes: [VolumeID] = [], run: Int64? = nil) {
-        (self.number, self.at, self.hasCopy, self.volumes, self.run) = (number, at, hasCopy, volumes, run)
+        self.number = number
+        self.at = at
+        self.hasCopy = hasCopy
+        self.volumes = volumes
+        self.run = run
     }
 }
 

@@ -70,6 +70,8 @@ package struct ServiceSpec: Hashable, Codable, Sendable {
     package var progressDeadlineMilliseconds: Int64 = 300_000
     /// How long an old replica may keep its connections.
     package var drainTimeoutMilliseconds: Int64 = 30_000
+    /// The schedule of each of its VMs.
+    package var backups: BackupSchedule?
     /// Why the last update was rolled back automatically.
     package var failure: String?
     package var deleting = false

@@ -25,7 +25,7 @@ package struct ServiceStatus: Hashable, Codable, Sendable {
     package var replicas: [ServiceReplica] = []
     /// The volumes that replicas have had. None of them is ever created again, since it would be empty.
     package var volumes: [String] = []
-    /// The backup schedules of the replicas by their slots, which their successors inherit.
+    /// The backup schedules that single VMs were given, by their slots. Their successors inherit them.
     package var backups: [String: BackupSchedule]?
 
     package init() {}

@@ -8,7 +8,7 @@ extension ReplicatedService {
         var machine = spec.current.machine
         machine.service = ServiceMembership(id: metadata.id, name: name, slot: slot, version: spec.current.number)
         machine.environment["COVEY_REPLICA"] = "\(slot)"
-        machine.backups = status.backups?["\(slot)"]
+        machine.backups = spec.backups ?? status.backups?["\(slot)"]
         for index in machine.networks.indices { machine.networks[index].aliases.append("\(name)-\(slot)") }
         for (index, mount) in machine.volumes.enumerated() where mount.volumeID == nil {
             machine.volumes[index].volume = volumeName(of: mount, slot: slot)

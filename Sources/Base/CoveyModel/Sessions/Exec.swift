@@ -150,6 +150,10 @@ package struct Leak: Hashable, Codable, Sendable {
     package var modifiedAt: Timestamp?
     /// The disk space that it takes.
     package var size: ByteCount?
+    /// When the trash deletes it at the latest; nil is never.
+    package var expiresAt: Timestamp?
+    /// The name of the node that has it. Only a list of the trash says it.
+    package var node: String?
 
     /// Makes a leak.
     package init(id: String, kind: String, name: String, reason: String) {

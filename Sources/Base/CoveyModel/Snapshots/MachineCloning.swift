@@ -30,27 +30,8 @@ package struct MachineClone: Hashable, Sendable {
         spec.claimAll()
         spec.runtime?.dockerSocket = nil
         spec.runtime?.kernelSharing = nil
-        spec.wanted = .stopped
-        spec.stopMode = .graceful
-        spec.suspends = false
-        spec.fork = nil
-        spec.origin = nil
-        spec.snapshots = nil
-        spec.backups = nil
-        spec.pool = nil
-        spec.task = nil
-        spec.service = nil
-        spec.commandExec = nil
-        spec.startsCold = false
-        spec.startRequest = 0
-        spec.restartRequest = 0
-        spec.deleting = false
-        spec.protected = false
-        spec.removeWhenStopped = false
-        spec.hold = nil
+        SpecField.dropForCopy(from: &spec)
         spec.placement = spec.placement?.inherited
-        spec.expiresAt = nil
-        spec.pendingTTL = nil
         spec.source = MachineSource(machine: source.metadata.id, name: name)
         spec.networks = source.spec.networks.map {
             NetworkAttachment(network: $0.network, networkID: $0.networkID)

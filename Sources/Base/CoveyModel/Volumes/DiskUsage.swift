@@ -9,6 +9,8 @@ package struct DiskUsage: Hashable, Codable, Sendable {
         case volumes
         /// Machines' disks, memories of their runs and logs.
         case machines
+        /// Quarantined and superseded data.
+        case trash
     }
 
     /// What is counted.

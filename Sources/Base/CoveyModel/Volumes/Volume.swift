@@ -90,6 +90,10 @@ package struct VolumeStatus: Hashable, Codable, Sendable {
     package var allocated: ByteCount?
     /// Why it failed.
     package var lastError: CoveyError?
+    /// Set from when a replicated VM gives it up until another has a replica of its own.
+    @Boxed package var replication: VolumeReplication?
+    /// The schedule that its writers follow.
+    @Boxed package var backups: VolumeBackups?
 
     /// The status of a volume that was just asked for.
     package init(state: ArtifactState = .pending, node: NodeID? = nil) {

@@ -22,6 +22,27 @@ struct ReplicaView: Sendable {
     var needsSuccessor: Bool { isOutdated || isDisplaced }
     var hasData: Bool { !machine.spec.writableVolumes.isEmpty }
 
+    /// Whether its disks have a current replica on another node, which it has made itself.
+    var isProtected: Bool { hasCondition(.replicated) && machine.replica?.inherited == false }
+
+    /// Whether it has stopped with writes that no backup has, and none has failed since.
+    var owesBackup: Bool {
+        guard machine.spec.backups != nil, hasData, machine.hasOwnDisk, !machine.hasFinalBackup else { return false }
+        guard let failedAt = machine.status.backup?.failedAt, let endedAt = machine.status.endedAt else { return true }
+        return failedAt < endedAt
+    }
+
+    /// What gives it the service's backup schedule, or takes a former one away; nil if it has the right one.
+    func scheduleChange(in service: ServiceSpec) -> ServiceAction? {
+        let own = machine.spec.backups
+        guard var wanted = service.backups else { return own?.ofService == true ? .schedule(id, nil) : nil }
+        guard let own else { return .schedule(id, wanted) }
+        if own.ofService, own.hasSettings(of: wanted) { return nil }
+        // A changed schedule must not hide that its backups are overdue.
+        wanted.since = own.since
+        return .schedule(id, wanted)
+    }
+
     /// Whether a migration, a failover, a shutdown or an operator decides about it now, and not the service.
     var isOnHold: Bool {
         // After a restore, a newer version may have written to the volumes.

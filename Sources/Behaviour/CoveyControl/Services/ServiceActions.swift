@@ -8,6 +8,7 @@ struct ServiceActions {
         case done
         /// No other replica may be placed meanwhile, since the scheduler would not see this one.
         case awaitsVolumes
+        case awaitsBackup
     }
 
     let repositories: Repositories
@@ -32,10 +33,16 @@ struct ServiceActions {
                 spec.wanted = .stopped
                 spec.suspends = false
             }
+        case .backUp(let id): return try await backUp(id)
+        case .schedule(let id, let schedule):
+            try await change(id) { $0.backups = schedule }
+            let old = state.replicas.first { $0.metadata.id == id }?.spec.backups
+            try await repositories.backupRequests.record(for: id) { $0?.follow(schedule, after: old) }
         case .delete(let id):
+            let reason: DeletionReason = service.spec.deleting ? .requested : .replaced
             try await change(id) { spec in
                 spec.wanted = .stopped
-                spec.deleting = true
+                spec.markDeleted(because: reason)
             }
         case .rollBack(let reason):
             let seen = service.metadata
@@ -52,12 +59,35 @@ struct ServiceActions {
         _ = try await ifFound { try await repositories.machines.updateSpec(id, change: body) }
     }
 
+    /// A repeat finds the first request.
+    private func backUp(_ id: MachineID) async throws -> Outcome {
+        guard let machine = state.replicas.first(where: { $0.metadata.id == id }), let schedule = machine.spec.backups
+        else { return .done }
+        let operation = try await repositories.backupRequests.create(
+            BackupRequest(machine: id, store: schedule.store, scheduled: true),
+            requestID: "last-backup-\(id)-\(machine.status.runGeneration)")
+        return operation.status.state.isFinal ? try await perform(.delete(id)) : .awaitsBackup
+    }
+
     private func create(_ slot: Int) async throws -> Outcome {
         let replica = try await repositories.serviceReplicas.plan(service, slot: slot)
+        if try await mustFailOver(replica) {
+            try await repositories.serviceReplicas.create(replica, of: service, on: nil)
+            return .done
+        }
         let target = try await place(replica, freeing: [])
         guard try await provideVolumes(of: replica, on: target.node) else { return .awaitsVolumes }
         try await repositories.serviceReplicas.create(replica, of: service, on: target.preempts ? nil : target.node)
         return .done
+    }
+
+    /// Whether its volumes are on a lost node, and it can start from their replicas.
+    private func mustFailOver(_ replica: VirtualMachine) async throws -> Bool {
+        let spec = replica.spec
+        guard spec.replicationInterval != nil, !spec.volumes.isEmpty, spec.volumeIDs.count == spec.volumes.count else {
+            return false
+        }
+        return try await repositories.volumes.lostNode(of: replica, in: repositories.placements.view(from: node)) != nil
     }
 
     /// Returns whether they are ready.

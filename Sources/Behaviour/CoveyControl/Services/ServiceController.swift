@@ -90,7 +90,11 @@ package struct ServiceController: Sendable {
             do {
                 let outcome = try await executor.perform(action)
                 if outcome == .awaitsVolumes { awaitsVolumes = true }
-                pauses.append(outcome == .done ? .zero : Self.volumePoll)
+                switch outcome {
+                case .done: pauses.append(.zero)
+                case .awaitsVolumes: pauses.append(Self.volumePoll)
+                case .awaitsBackup: pauses.append(Self.retry)
+                }
             } catch let error as CoveyError where ![.unavailable, .outcomeUnknown].contains(error.code) {
                 obstacle = obstacle ?? [error.message, error.remedy].compactMap(\.self).joined(separator: "; ")
                 pauses.append(Self.retry)

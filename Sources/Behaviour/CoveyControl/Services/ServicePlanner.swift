@@ -5,6 +5,9 @@ package enum ServiceAction: Hashable, Sendable {
     /// Withdraws a replica, if its successor would fit in its place.
     case makeRoom(MachineID, slot: Int)
     case advance(MachineID, to: ServiceMembership.Departure)
+    /// Asks for the last backup of a stopped replica whose slot is given up.
+    case backUp(MachineID)
+    case schedule(MachineID, BackupSchedule?)
     case delete(MachineID)
     case rollBack(because: String)
     case removeService
@@ -27,12 +30,15 @@ package struct ServicePlanner: Sendable {
     package static let withdrawalLimit = Duration.seconds(20)
     /// The restarts after which a replica without a version to return to counts as stalled.
     private static let restartLimit = 3
+    /// How long the last backup of a slot may take.
+    private static let backupLimit = Duration.seconds(3600)
 
     private enum Fact: Hashable {
         case ready(MachineID, restarts: Int)
         case unready(MachineID)
         case silent(NodeID)
         case departure(MachineID, ServiceMembership.Departure)
+        case backingUp(MachineID)
         case noProgress(generation: Int64, proven: Int)
     }
 
@@ -54,6 +60,7 @@ package struct ServicePlanner: Sendable {
             let isEmpty = replicas.allSatisfy { $0.machine.spec.deleting && $0.isSilent }
             return Plan(actions: isEmpty ? [.removeService] : actions, status: status, wake: seen.wake)
         }
+        actions += slots.active.compactMap { $0.scheduleChange(in: service.spec) }
         let isStuck = isStuck(service, slots)
         let candidates = replicas.filter { $0.isActive && !$0.isOutdated && !$0.isSilent && !$0.isDisplaced }
         let timeout = "no progress for \(service.spec.progressDeadline.text): \(status.message ?? "unknown reason")"
@@ -92,11 +99,16 @@ package struct ServicePlanner: Sendable {
         let id = replica.id
         guard !replica.machine.spec.deleting else { return nil }
         guard let step = replica.membership.departure else { return spec.deleting ? .advance(id, to: .stopping) : nil }
-        // A deleted VM does not fail over, and its volumes would stay on the lost node.
+        // One with data fails over first, or its volumes would stay on the lost node.
         if replica.isSilent { return spec.deleting || !replica.hasData ? .delete(id) : nil }
         let phase = replica.machine.status.phase
         switch step {
-        case .stopping: return phase.holdsNothing ? .delete(id) : nil
+        case .stopping:
+            guard phase.holdsNothing else { return nil }
+            guard !spec.deleting, replica.slot > spec.replicas, replica.owesBackup,
+                !seen.has(.backingUp(id), lasted: Self.backupLimit)
+            else { return .delete(id) }
+            return .backUp(id)
         case _ where phase != .running || spec.deleting: return .advance(id, to: .stopping)
         case .withdrawing:
             let isDone = state.withdrawn.contains(id) || seen.has(.departure(id, step), lasted: Self.withdrawalLimit)
@@ -107,9 +119,9 @@ package struct ServicePlanner: Sendable {
         }
     }
 
-    /// The time that old replicas take to leave does not count.
+    /// The time that old replicas take to leave does not count, nor that which new ones take to copy their disks.
     private mutating func isStuck(_ service: ReplicatedService, _ slots: SlotPlan) -> Bool {
-        guard !slots.isComplete, !slots.hasDepartures else { return false }
+        guard !slots.isComplete, !slots.hasDepartures, slots.unprotected == nil else { return false }
         let fact = Fact.noProgress(generation: service.metadata.generation, proven: slots.provenSlots)
         let isProving = slots.replicas.contains { $0.isReady && !$0.isProven }
         return seen.has(fact, lasted: service.spec.progressDeadline + (isProving ? service.spec.minReady : .zero))

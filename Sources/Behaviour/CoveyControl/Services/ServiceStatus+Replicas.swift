@@ -12,7 +12,10 @@ extension ServiceStatus {
         updated = active.count { $0.isReady && !$0.isOutdated }
         if slots.isComplete { rolledOutVersion = spec.current.number }
         var schedules = backups ?? [:]
-        for replica in active { schedules["\(replica.slot)"] = replica.machine.spec.backups }
+        for replica in active {
+            let own = replica.machine.spec.backups
+            schedules["\(replica.slot)"] = own?.ofService == false ? own : nil
+        }
         backups = schedules.isEmpty ? nil : schedules
 
         let isRolledOut = rolledOutVersion == spec.current.number
@@ -32,8 +35,16 @@ extension ServiceStatus {
         if let unready = slots.active.first(where: { !$0.isReady }) { return unready.trouble }
         if let leaving = slots.replicas.first(where: { !$0.isActive && (!$0.isSilent || $0.hasData) }) {
             if leaving.isSilent { return leaving.trouble }
+            let name = leaving.machine.metadata.name
+            if leaving.machine.status.phase.holdsNothing, leaving.hasData {
+                return "vm \(name) is saving its last writes"
+            }
             let isDraining = [.withdrawing, .draining].contains(leaving.membership.departure)
-            return "vm \(leaving.machine.metadata.name) is \(isDraining ? "finishing its connections" : "stopping")"
+            return "vm \(name) is \(isDraining ? "finishing its connections" : "stopping")"
+        }
+        if let machine = slots.unprotected?.machine {
+            return "vm \(machine.metadata.name) is not replicated yet"
+                + (machine.whyUnprotected.map { ": \($0)" } ?? "")
         }
         let fresh = slots.active.first { !$0.isProven && !$0.isOutdated }
         return fresh.map { "vm \($0.machine.metadata.name) must stay ready for \(spec.minReady.text)" }

@@ -7,6 +7,8 @@ internal import CoveyModel
 struct SlotPlan {
     let replicas: [ReplicaView]
     private(set) var actions: [ServiceAction] = []
+    /// A new replica whose disks must be copied to another node before the next old one gives up its own copy.
+    private(set) var unprotected: ReplicaView?
     private let spec: ServiceSpec
     /// How many replicas may still be created. Those on silent nodes do not count.
     private var room: Int
@@ -78,6 +80,13 @@ struct SlotPlan {
         guard Set(reachable.map(\.slot)).count == reachable.count else { return }
         if let evicted = queue.first(where: \.isDisplaced) { return create(evicted.slot) }
         guard let old = queue.first, reachable.allSatisfy({ $0.needsSuccessor || $0.isProven }) else { return }
+        // If the old one has no copy either, the cluster cannot make any, and waiting would not help.
+        if old.isProtected {
+            unprotected = reachable.first {
+                !$0.needsSuccessor && $0.machine.spec.replicationInterval != nil && !$0.isProtected
+            }
+            guard unprotected == nil else { return }
+        }
         if !stopsFirst(old) {
             create(old.slot)
         } else if wanted.count(where: { $0.isProven || $0.id == old.id }) == spec.replicas {

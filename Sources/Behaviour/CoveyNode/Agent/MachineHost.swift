@@ -49,6 +49,7 @@ package struct MachineHost: Sendable {
     package var disks: any MachineDiskStore
     /// Volumes on this node.
     package var volumes: any VolumeLibrary
+    let removers: Removers
     /// Serves folders of this node to machines.
     package var folders: any FolderServer
     /// Reaches guest agents.
@@ -89,8 +90,8 @@ package struct MachineHost: Sendable {
     package init(
         node: NodeID, instance: InstanceID, layout: NodeLayout, repositories: Repositories,
         drivers: [any VMMDriver], supervisor: any ProcessSupervisor, memories: any MemoryKeeper,
-        images: any ImageLibrary,
-        kernels: any KernelLibrary, disks: any MachineDiskStore, volumes: any VolumeLibrary,
+        images: any ImageLibrary & ImageRemover, kernels: any KernelLibrary & KernelRemover,
+        disks: any MachineDiskStore & DiskRemover, volumes: any VolumeLibrary & VolumeRemover,
         folders: any FolderServer, guests: any GuestConnector, clock: NodeClock,
         catalogs: any CatalogReader = NoCatalogs(),
         network: any NetworkHost = NoNetworks(), names: any NameService = NoNames(),
@@ -114,6 +115,7 @@ package struct MachineHost: Sendable {
         self.catalogs = catalogs
         self.disks = disks
         self.volumes = volumes
+        removers = Removers(disks: disks, volumes: volumes, images: images, kernels: kernels)
         self.folders = folders
         self.guests = guests
         self.network = network
@@ -172,6 +174,10 @@ package struct NodeSettings: Hashable, Sendable {
     package var kernelArguments: [String] = []
     /// How many boot templates are kept.
     package var bootTemplates = 0
+    /// How long superseded data stays in the trash; zero keeps none.
+    package var trashTime = Duration.seconds(86400)
+    /// The most superseded data that each tenant has there.
+    package var trashLimit = ByteCount.gibibytes(50)
     /// The VM whose boot template is built for each default kernel; nil builds templates only on demand.
     @Boxed package var defaultMachine: MachineSpec?
 

@@ -32,6 +32,7 @@ package final class NodeAgent: Sendable {
     private let quarantine: Quarantine
     private let incoming: IncomingMachines
     private let dataTransfers: TransferController?
+    private let volumeReplicator: VolumeReplicator?
     private let extraHooks: @Sendable (MachineContext) -> [any MachineHook]
     private let workers = Mutex<[MachineID: MachineAccess]>([:])
     private let unreadable = Mutex<[SetAside]>([])
@@ -55,7 +56,7 @@ package final class NodeAgent: Sendable {
                 gate: services.volumeGate, copies: services.diskCopies), spool: services.spool)
         volumes = VolumeController(
             node, records: repositories.volumes, operations: repositories.operations, transfer: volumeTransfer,
-            library: host.volumes, gate: services.volumeGate, progress: progress)
+            library: host.volumes, gate: services.volumeGate, replicas: services.incoming.volumes, progress: progress)
         snapshots = SnapshotController(
             node, records: repositories.snapshots, operations: repositories.operations, machines: services.machines,
             files: services.snapshotFiles, recorder: services.recorder)
@@ -63,16 +64,21 @@ package final class NodeAgent: Sendable {
         backups = BackupController(
             node, repositories: repositories, writer: BackupWriter(services), progress: progress)
         backupReader = BackupReader(services)
+        let recovery = DataRecovery(
+            inventory: services.inventory, disks: host.disks, layers: services.layers, loans: services.loans,
+            supervisor: host.supervisor)
+        quarantine = Quarantine(
+            inventory: services.inventory, supervisor: host.supervisor, kernels: services.kernels, recovery: recovery,
+            superseded: TrashController(recovery, diskLeft: host.diskLeft))
         storage = NodeStorage(
             node: node, repositories: repositories, images: host.images, kernels: host.kernels, volumes: host.volumes,
-            copies: services.artifactCopies)
+            copies: services.artifactCopies, quarantine: quarantine)
         snapshotTransfer = SnapshotTransfer(
             node: node, repositories: repositories, images: host.images, drivers: services.drivers,
             layers: services.layers, templates: services.templates, snapshots: services.snapshotFiles)
-        quarantine = Quarantine(
-            inventory: services.inventory, supervisor: host.supervisor, kernels: services.kernels,
-            loans: services.loans, disks: host.disks,
-            layers: services.layers, snapshots: services.snapshotFiles)
+        volumeReplicator = host.peers.map { [node] in
+            VolumeReplicator(node, repositories: host.repositories, peers: $0, library: host.volumes)
+        }
         dataTransfers = host.peers.map { [services, snapshotTransfer] in
             TransferController(services, peers: $0, snapshots: snapshotTransfer)
         }
@@ -107,9 +113,10 @@ package final class NodeAgent: Sendable {
         }
         let interruptedCopies = try await services.diskCopies.open()
         try await services.kernels.load()
+        try await quarantine.superseded.open()
         let change = StoreChange(
             inventory: services.inventory, disks: services.host.disks, supervisor: supervisor,
-            kernels: services.kernels, outputs: taskOutputs)
+            kernels: services.kernels, outputs: taskOutputs, replicas: services.replicaQuarantine)
         try await node.overOutages { try await change.apply() }
         if services.host.peers != nil { try await incoming.open() }
         try await forgetFinishedRuns()
@@ -130,6 +137,8 @@ package final class NodeAgent: Sendable {
             group.addTask { try await self.volumes.run { self.dataChanged([.volume]) } }
             group.addTask { try await self.services.recorder.run() }
             group.addTask { try await self.dataTransfers?.run() }
+            group.addTask { try await self.volumeReplicator?.run() }
+            group.addTask { try await self.quarantine.superseded.run() }
             group.addTask {
                 try await self.services.disk.run(changed: self.wakeActive, collect: self.taskOutputs.collect)
             }
@@ -175,10 +184,10 @@ package final class NodeAgent: Sendable {
                     hasSwept = true
                     listing.items.forEach(services.seating.observe)
                     wake(listing.items, &group)
-                    listing.items.forEach(backups.scheduler.observe)
+                    listing.items.forEach(backups.observe)
                 case .updated(let machine):
                     if machine.spec.task == nil { services.recorder.note(.vm, machine.metadata.id) }
-                    backups.scheduler.observe(machine)
+                    backups.observe(machine)
                     services.seating.observe(machine)
                     await networks.changed(machine)
                     let vm = serve(machine.metadata.id, &group)
@@ -225,6 +234,9 @@ package final class NodeAgent: Sendable {
 
     /// What is quarantined on this node.
     package func leaks() async throws -> [Leak] { try await quarantine.leaks() }
+
+    /// The quarantined and the superseded data on this node.
+    package func trash() async throws -> [Leak] { try await quarantine.trash() }
 
     /// Removes a leak by its id. Errors: ``ErrorCode/notFound``; ``ErrorCode/conflict`` for an unreadable record.
     package func purge(_ id: String) async throws { try await quarantine.purge(id) }
@@ -320,6 +332,7 @@ package final class NodeAgent: Sendable {
                     vm.slot.update { $0.haveNodesChanged = true }
                     vm.post(Reconcile())
                 }
+                volumeReplicator?.recheck()
                 try await repositories.nodes.waitForChange(
                     after: revision, until: clock.elapsed() + .seconds(300), clock: clock)
             }

@@ -4,7 +4,7 @@ package import CoveySystem
 package import Logging
 internal import Synchronization
 
-/// A node's identity, settings and runtime facilities. It holds no host adapter and no store.
+/// A node's identity, settings and runtime facilities. It holds no store, and no adapter besides those in its gate.
 package final class NodeContext: Sendable {
     package let id: NodeID
     package let layout: NodeLayout
@@ -17,12 +17,14 @@ package final class NodeContext: Sendable {
     let faults: FaultPoints
     let makeSeed: @Sendable () -> [UInt8]
     let notes: DataNotes
+    let gate: DeletionGate
     let health = Mutex(NodeHealth())
 
     init(_ host: MachineHost) {
         id = host.node
         layout = host.layout
         notes = DataNotes(host.layout)
+        gate = DeletionGate(host, notes: notes)
         clock = host.clock
         pool = host.pool
         logger = host.logger

@@ -45,6 +45,10 @@ package struct NodeLayout: Hashable, Sendable {
     var bootTemplates: String { "\(machines)/.boot-templates" }
     /// Copies of the VMs of other nodes, as ``StoredCopy``.
     var copies: String { "\(machines)/.copies" }
+    /// The ``VolumeCopies`` of other nodes' volumes.
+    var volumeCopies: String { "\(machines)/.volume-copies" }
+    /// The entries of the ``Trash``, except volumes.
+    var trash: String { "\(machines)/.trash" }
     /// The ``DataNotes``, the state of the ``NodeInventory``, and incoming volumes and snapshots.
     var inventory: String { "\(machines)/.inventory" }
     /// The files of ``DiskCopies``.

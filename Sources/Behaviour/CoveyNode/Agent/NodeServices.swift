@@ -30,6 +30,7 @@ final class NodeServices: Sendable {
     let artifacts: LocalArtifacts
     let copyGuests: CopyGuests
     let incoming: IncomingCopies
+    let replicaQuarantine: ReplicaQuarantine
     let taskOutputs: TaskOutputs
     let artifactCopies = ArtifactCopies()
     let loans = DiskLoans()
@@ -60,7 +61,7 @@ final class NodeServices: Sendable {
             probe: host.probeNodes)
         volumeDisks = VolumeDisks(node, records: repositories.volumes, library: host.volumes, gate: volumeGate)
         layers = DiskLayers(node, disks: host.disks, images: host.images)
-        templates = Templates(node, memories: host.memories, disks: host.disks, layers: layers)
+        templates = Templates(node, memories: host.memories, layers: layers)
         let memories = SharedMemories(node, drivers: drivers)
         bootTemplates = BootTemplates(
             node, builder: BootTemplateBuilder(node: node, drivers: drivers, supervisor: host.supervisor),
@@ -69,7 +70,7 @@ final class NodeServices: Sendable {
             node: node, records: repositories.kernels, kernels: host.kernels, drivers: drivers, templates: bootTemplates
         )
         snapshotFiles = SnapshotFiles(
-            node, records: repositories.snapshots, disks: host.disks, layers: layers, memories: memories,
+            node, records: repositories.snapshots, layers: layers, memories: memories,
             volumes: SnapshotVolumes(node: node, repositories: repositories, library: host.volumes, gate: volumeGate))
         cloner = DiskCloner(node: node, machines: machines, loans: loans, disks: host.disks, images: host.images)
         rootDisks = RootDiskProvider(node: node, disks: host.disks, images: host.images, layers: layers)
@@ -91,7 +92,8 @@ final class NodeServices: Sendable {
             spool: spool, copies: artifactCopies, fetcher: host.fetcher)
         incoming = IncomingCopies(
             node, machines: machines, nodes: repositories.nodes, artifacts: artifacts, drivers: drivers,
-            templates: defaultTemplates)
+            templates: defaultTemplates, volumes: repositories.volumes)
+        replicaQuarantine = ReplicaQuarantine(inventory: inventory, disks: host.disks, volumes: incoming.volumes)
         copyGuests = CopyGuests(
             CopyGuestLauncher(
                 node, machines: machines, artifacts: artifacts, volumes: volumeDisks, gate: volumeGate, loans: loans,

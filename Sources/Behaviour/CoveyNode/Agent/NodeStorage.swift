@@ -12,6 +12,7 @@ package struct NodeStorage: Sendable {
     let kernels: any KernelLibrary
     let volumes: any VolumeLibrary
     let copies: ArtifactCopies
+    let quarantine: Quarantine
 
     /// The disk usage, and what removing the images `without` would free.
     package func usage(without: Set<ImageID>) async throws -> NodeUsage {
@@ -22,6 +23,7 @@ package struct NodeStorage: Sendable {
         let figures = [
             kept.images, kept.blobs, try await kernelUsage(machines.items, isKnown),
             try await volumeUsage(machines.items, isKnown), try await machineUsage(machines.items),
+            try await trashUsage(),
         ]
         return NodeUsage(figures: figures, items: kept.items)
     }
@@ -37,6 +39,16 @@ package struct NodeStorage: Sendable {
         // What other nodes make needs nothing here.
         let mine = listing.items.filter { $0.status.node == nil || $0.status.node == node.id }
         return !listing.setAside.isEmpty || copies.isWorking || mine.contains { $0.status.state.isAwaited }
+    }
+
+    /// Only superseded data is reclaimable. Quarantined data in its old place is counted with its kind too.
+    private func trashUsage() async throws -> DiskUsage {
+        var usage = DiskUsage(kind: .trash)
+        for entry in try await quarantine.trash() {
+            let bytes = entry.size?.bytes ?? 0
+            usage.add(count: 1, size: bytes, allocated: bytes, isNeeded: entry.expiresAt == nil)
+        }
+        return usage
     }
 
     private func kernelUsage(_ machines: [VirtualMachine], _ isKnown: Bool) async throws -> DiskUsage {

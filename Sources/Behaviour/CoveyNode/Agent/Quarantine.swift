@@ -32,21 +32,30 @@ struct Quarantine: Sendable {
     let inventory: NodeInventory
     let supervisor: any ProcessSupervisor
     let kernels: SharedKernels
-    let loans: DiskLoans
-    let disks: any MachineDiskStore
-    let layers: DiskLayers
-    let snapshots: SnapshotFiles
+    let recovery: DataRecovery
+    let superseded: TrashController
     /// A purge must not remove what is being recovered.
     private let turns = Turns<Int>()
 
     private var node: NodeContext { inventory.node }
+    private var loans: DiskLoans { recovery.loans }
     private var repositories: Repositories { inventory.repositories }
 
     /// What is quarantined on this node. Nothing is while the records are known to be outdated.
     func leaks() async throws -> [Leak] {
         guard try await !repositories.restores.isPending() else { return [] }
+        return try await leftovers() + quarantinedData()
+    }
+
+    /// The quarantined data, which never expires, and the superseded data.
+    func trash() async throws -> [Leak] {
+        let quarantined = try await repositories.restores.isPending() ? [] : try await quarantinedData()
+        return try await quarantined + superseded.list()
+    }
+
+    private func quarantinedData() async throws -> [Leak] {
         let data = try await inventory.quarantined()
-        return try await leftovers() + node.pool.run { try data.map { try Leak($0) } }
+        return try await node.pool.run { try data.map { try Leak($0) } }
     }
 
     /// All that is not data.
@@ -99,6 +108,7 @@ struct Quarantine: Sendable {
     /// Removes one thing from quarantine by its id. Errors: ``ErrorCode/notFound``; ``ErrorCode/conflict`` for what
     /// is kept because it cannot be read.
     func purge(_ id: String) async throws {
+        if id.hasPrefix(TrashEntry.idPrefix) { return try await superseded.purge(id) }
         try await turns.run(0) {
             guard let data = try await data(id) else { return try await purgeLeftover(id) }
             try await purge(data.entry)
@@ -107,12 +117,12 @@ struct Quarantine: Sendable {
 
     /// See ``NodeAgent/recover(_:as:in:)``.
     func recover(_ id: String, as name: String?, in tenant: Tenant?) async throws -> ResourceReference {
-        try await turns.run(0) {
+        try await repositories.restores.requireFinished()
+        if id.hasPrefix(TrashEntry.idPrefix) { return try await superseded.restore(id, as: name, in: tenant) }
+        return try await turns.run(0) {
             guard let data = try await data(id) else {
-                throw CoveyError.notFound("quarantined data", id, remedy: "list it: covey doctor --leaks")
+                throw CoveyError.notFound("quarantined data", id, remedy: "list it: covey trash ls")
             }
-            let recovery = DataRecovery(
-                inventory: inventory, disks: disks, layers: layers, loans: loans, supervisor: supervisor)
             return try await recovery.recover(data, as: name, in: tenant)
         }
     }
@@ -124,23 +134,24 @@ struct Quarantine: Sendable {
 
     private func purge(_ entry: NodeInventory.Entry) async throws {
         guard let id = MachineID(entry.id) else { return }
+        let item: DeletionGate.Item
         switch entry.kind {
         case .vm, .replica:
-            try await disks.release(at: "\(entry.path)/root")
-            try await node.pool.run { try removeTree(entry.path) }
-            try await layers.collect()
-        case .volume where entry.suffix.isEmpty: try await inventory.volumes.remove(id.retyped())
-        case .volume: try await node.pool.run { try removeTree(entry.path) }
-        case .snapshot: try await snapshots.removeFiles(id.retyped())
+            try await recovery.disks.release(at: "\(entry.path)/root")
+            item = .directory(entry.path)
+        case .volume: item = entry.suffix.isEmpty ? .volume(id.retyped(), nil) : .directory(entry.path)
+        case .snapshot: item = .snapshot(id.retyped())
         case .image:
             if let user = try await inventory.dependents(ofImage: entry.id).first {
                 throw CoveyError(
                     .conflict, "cannot remove \(entry.leakID): \(user.entry.leakID) needs it",
                     remedy: "purge or recover that first")
             }
-            try await inventory.images.remove(id.retyped())
-        case .kernel: try await inventory.kernels.remove(id.retyped())
+            item = .image(id.retyped())
+        case .kernel: item = .kernel(id.retyped())
         }
+        try await node.gate.discard(item, because: .requested)
+        try await recovery.layers.collect()
         try await inventory.change { $0.retained.remove(entry.id) }
     }
 

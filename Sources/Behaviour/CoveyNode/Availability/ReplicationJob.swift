@@ -7,8 +7,8 @@ internal import Synchronization
 
 /// Keeps the image and kernel of an HA VM on a second node, and with `--replicate` its disks too.
 ///
-/// The first round of a run or of a daemon sends the whole disks, as do one after a failure and the final one after a
-/// stop. The others send changes.
+/// The first round of a run or of a daemon sends the whole disks, as does one after a failure. The others send changes.
+/// A final round follows a stop, and precedes the deletion of a VM whose volumes stay.
 final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, ProgressHook, ReconcileHook {
     private enum Activity: Equatable {
         case check
@@ -21,6 +21,8 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
 
     /// The time between checks of the second node, which is also the pause after a failure.
     private static let recheck = Duration.seconds(10)
+    /// How long a deletion waits for the final round. After that the volumes' node replicates them.
+    private static let deletionLimit = Duration.seconds(600)
 
     let vm: MachineContext
     let task = JobTask()
@@ -37,6 +39,8 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
     private var shortage: CoveyError?
     /// On the monotonic clock.
     private var (checkDue, lastRound) = (Duration.zero, Duration.zero)
+    /// Until when a deletion waits; nil before it has begun to.
+    private var deletionDue: Duration?
 
     init(_ replicator: Replicator) {
         vm = replicator.vm
@@ -50,7 +54,8 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
     }
 
     func adjust(_ action: MachineAction, for machine: VirtualMachine) -> MachineAction {
-        (action == .suspend || action == .fork) && mayCapture(machine) ? .nothing : action
+        if action == .delete { return holdsDeletion(machine) ? .nothing : action }
+        return (action == .suspend || action == .fork) && mayCapture(machine) ? .nothing : action
     }
 
     /// Whether the VMM may run a backup job. The worker is woken when that has ended.
@@ -77,7 +82,8 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
     func reconcile(_ stored: VirtualMachine) async throws {
         if vm.slot.takeNodesChanged() { checkDue = .zero }
         let machine = try await record(stored)
-        guard machine.spec.isHighlyAvailable, !machine.spec.deleting, activity == nil else { return }
+        if machine.spec.deleting { return await finishBeforeDeletion(machine) }
+        guard machine.spec.isHighlyAvailable, activity == nil else { return }
         if let run = vm.run, mayHaveOldCapture, machine.spec.replicationInterval != nil {
             mayHaveOldCapture = false
             vm.post(Reconcile())
@@ -95,6 +101,8 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
 
     func finish(_ result: Result<Replicator.Step, CoveyError>) {
         let wasCheck = activity == .check
+        // It gets one attempt.
+        if case .finalRound = activity, deletionDue != nil { deletionDue = .zero }
         activity = nil
         switch result {
         case .success(.checked(let node, let blocker, let shortage)):
@@ -111,7 +119,31 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
         }
     }
 
+    /// Whether a VM that is being deleted has writes in its volumes that a round can still save.
+    private func holdsDeletion(_ machine: VirtualMachine) -> Bool {
+        machine.replica != nil && !machine.hasFinalReplica && staysDown(machine)
+            && machine.spec.writableVolumes.contains { !$0.anonymous || !machine.spec.removeWhenStopped }
+            && deletionDue.map { vm.clock.uptime() < $0 } != false
+    }
+
+    private func finishBeforeDeletion(_ machine: VirtualMachine) async {
+        guard holdsDeletion(machine), let holder = machine.replica?.node else {
+            // The planner may have asked before the wait ended.
+            if deletionDue != nil { vm.alarms.wake(after: .seconds(1)) }
+            return
+        }
+        let due = deletionDue ?? vm.clock.uptime() + Self.deletionLimit
+        deletionDue = due
+        vm.alarms.wake(by: due)
+        if case .finalRound = activity { return }
+        await abort()
+        activity = .finalRound(volumes: machine.spec.volumeIDs)
+        launch { [replicator] in try await replicator.sendFinal(machine, to: holder) }
+    }
+
     private func canSend(_ machine: VirtualMachine) -> Bool {
+        // A round would leave out a volume that is being detached, before that has taken its replica along.
+        guard !machine.spec.volumes.contains(where: \.leaving) else { return false }
         guard let run = vm.run else {
             return staysDown(machine) && machine.spec.replicationInterval != nil && !replicator.loans.isExclusive(vm.id)
         }

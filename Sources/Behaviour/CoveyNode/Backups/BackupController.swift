@@ -8,7 +8,8 @@ internal import Synchronization
 final class BackupController: Sendable {
     private typealias Work = Task<BackupWriter.Written, any Error>
 
-    let scheduler: BackupScheduler
+    private let scheduler: BackupScheduler
+    private let audit: BackupAudit
     private let node: NodeContext
     private let repositories: Repositories
     private let writer: BackupWriter
@@ -24,12 +25,14 @@ final class BackupController: Sendable {
         self.writer = writer
         self.progress = progress
         scheduler = BackupScheduler(node, repositories: repositories)
+        audit = BackupAudit(node, repositories: repositories, writer: writer, scheduler: scheduler)
         loop = ControllerLoop(node, isConcurrent: true)
     }
 
     /// Runs until it is cancelled.
     func run() async throws {
         async let scheduling: Void = scheduler.run()
+        async let auditing: Void = audit.run()
         try await loop.run { id in
             if let operation = try await ifFound({ try await self.repositories.operations.get(id) }) {
                 try await self.reconcile(operation)
@@ -37,6 +40,13 @@ final class BackupController: Sendable {
             return nil
         }
         try await scheduling
+        try await auditing
+    }
+
+    /// Is told of each change of a VM on this node.
+    func observe(_ machine: VirtualMachine) {
+        scheduler.observe(machine)
+        audit.observe(machine)
     }
 
     /// Handles a new or cancelled operation.
@@ -108,6 +118,11 @@ final class BackupController: Sendable {
         let backup = written.backup
         let machine = written.machine
         try await node.overOutages {
+            let store = try await ifFound {
+                try await repositories.backupStores.single(backup.store, in: Tenant(backup.tenant))
+            }
+            // It is in a repository that the store no longer names.
+            guard store?.spec.location == written.location else { return try await finish(operation, .succeeded, nil) }
             try await repositories.backupRequests.record(for: backup.vmID) { stored in
                 var status = stored ?? BackupStatus()
                 status.lastBackup = backup.id

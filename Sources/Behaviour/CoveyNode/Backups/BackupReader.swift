@@ -69,7 +69,7 @@ package struct BackupReader: Sendable {
             try await services.host.repositories.inventories.add(
                 Volume(metadata: metadata, spec: VolumeSpec(size: stored.size, format: format), status: status))
         } catch let error as CoveyError where !error.isOutage {
-            try await library.remove(metadata.id)
+            try await node.gate.discard(.volume(metadata.id, nil), because: .incomplete)
             throw error
         }
     }

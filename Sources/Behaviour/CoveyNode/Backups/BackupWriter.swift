@@ -9,6 +9,7 @@ struct BackupWriter: Sendable {
     struct Written: Sendable {
         var backup: Backup
         var machine: VirtualMachine
+        var location: BackupLocation
     }
 
     private let host: MachineHost
@@ -37,34 +38,50 @@ struct BackupWriter: Sendable {
             let (manifest, archive) = try await describe(disks)
             let metadata = disks.machine.metadata
             let size = archive.size
-            let backup = Backup(
+            var backup = Backup(
                 id: id, store: request.store, vm: metadata.name, vmID: metadata.id, tenant: metadata.tenant,
                 takenAt: disks.takenAt, size: size, scheduled: request.scheduled)
+            backup.join(seriesOf: disks.machine, in: access.store.metadata.id)
             progress(OperationStage(name: "copy", state: .done))
             try await engine.write(backup, manifest, to: access) { pipe in
                 try archive.write(to: pipe) { report("upload", $0, size.bytes) }
             }
-            return Written(backup: backup, machine: disks.machine)
+            return Written(backup: backup, machine: disks.machine, location: access.store.spec.location)
         }
     }
 
-    /// Deletes the VM's scheduled backups beyond its retention count, and what its interrupted backups have left.
+    /// Deletes the scheduled backups of the VM and its predecessors beyond its retention count, and what its
+    /// interrupted backups have left.
     func expire(after newest: Backup) async throws {
         let engine = try host.backupEngine()
         let access = try await access(to: newest.store, in: Tenant(newest.tenant))
-        let own = try await engine.list(access).backups.filter { $0.backup.vmID == newest.vmID }
+        let stored = try await engine.list(access).backups
+        let complete = stored.filter(\.isComplete).map(\.backup)
+        var predecessors: Set<MachineID> = []
+        // One that still exists has its own count, and a root disk that no other backup has.
+        for id in newest.predecessors(among: complete)
+        where try await ifFound({ try await repositories.machines.get(id) }) == nil {
+            predecessors.insert(id)
+        }
         // Read last, since the user may have raised the count meanwhile.
         let schedule = try await ifFound { try await repositories.machines.get(newest.vmID) }?.spec.backups
         let applies = newest.scheduled && schedule?.store == newest.store
-        let complete = own.filter(\.isComplete).map(\.backup)
-        let expired = applies ? schedule?.expired(among: complete, after: newest) ?? [] : []
-        var garbage = own.filter { expired.contains($0.backup.id) }
-        for partial in own where !partial.isComplete {
+        let expired = applies ? schedule?.expired(among: complete, after: newest, predecessors: predecessors) ?? [] : []
+        var garbage = stored.filter { expired.contains($0.backup.id) }
+        for partial in stored
+        where !partial.isComplete && (partial.backup.vmID == newest.vmID || predecessors.contains(partial.backup.vmID))
+        {
             // The node that the VM has left may be about to write its manifest.
             let operation = try await repositories.operations.latest(.backUpMachine, target: "\(partial.backup.id)")
             if operation?.status.state == .failed || operation?.status.state == .cancelled { garbage.append(partial) }
         }
         try await engine.remove(garbage, from: access)
+    }
+
+    /// A store's complete backups; nil if some cannot be read.
+    func list(_ store: String, in tenant: Tenant) async throws -> [Backup]? {
+        let listing = try await host.backupEngine().list(try await access(to: store, in: tenant))
+        return listing.gap == nil ? listing.backups.filter(\.isComplete).map(\.backup) : nil
     }
 
     private func access(to store: String, in tenant: Tenant) async throws -> BackupAccess {

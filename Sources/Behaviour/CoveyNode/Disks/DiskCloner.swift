@@ -57,7 +57,7 @@ struct DiskCloner: Sendable {
             let (from, to) = (node.layout.disk(source.machine), node.layout.disk(id))
             try await disks.checkNotLost(of: machine, at: from, over: image)
             try await node.pool.run { try makeFolder(node.layout.folder(id)) }
-            try await disks.remove(at: to)
+            try await node.gate.discard(.disk(to), because: .incomplete)
             try await disks.copy(from: from, to: to, over: image)
             // A deletion that began meanwhile may have taken the disk, or layers that the copy stands on.
             _ = try await present(source)

@@ -146,11 +146,17 @@ final class DiskLayers: Sendable {
             var used: Set<String> = []
             do {
                 for path in paths { used.formUnion(try await disks.referencedLayers(at: path, in: layout.layers)) }
+                // Last, since a disk is in the trash before it leaves its place.
+                for path in try await node.pool.run({ [node] in try node.gate.trash.paths() }).compactMap(
+                    TrashEntry.disk)
+                {
+                    used.formUnion(try await disks.referencedLayers(at: path, in: layout.layers))
+                }
             } catch let error where !(error is CancellationError) {
                 return node.logger.error("cannot collect unused disk layers", metadata: ["error": "\(error)"])
             }
             for name in present.sorted() where !used.contains(name) {
-                try await disks.dropLayer("\(layout.layers)/\(name)")
+                try await node.gate.discard(.layer("\(layout.layers)/\(name)"), because: .unused)
             }
         }
     }

@@ -29,7 +29,7 @@ struct HeldDisks: Sendable {
         released()
         for copy in copies where copy.rawFile == nil {
             try await idle.flatten(copy.path, of: machine, to: copy.path)
-            try await idle.disks.remove(at: copy.path)
+            try await idle.node.gate.discard(.disk(copy.path), because: .temporary)
         }
     }
 }

@@ -209,7 +209,7 @@ final class LocalArtifacts: Sendable {
             case .catalog, .debian, .upload, .machine: stored.digest == image.status.digest
             }
         if isSame { return try await dropOrphan(id) }
-        try await images.remove(id)
+        try await node.gate.discard(.image(id), because: .incomplete)
         throw try await changed("image", image.metadata.name, image.status.node)
     }
 
@@ -224,7 +224,7 @@ final class LocalArtifacts: Sendable {
         let stored = try await builder.importKernel(kernel) { _, _, _, _ in }
         try await spool.removeDownload(id)
         guard stored.digest == kernel.status.digest else {
-            try await kernels.remove(id)
+            try await node.gate.discard(.kernel(id), because: .incomplete)
             throw try await changed("kernel", kernel.metadata.name, kernel.status.node)
         }
         try await dropOrphan(id)
@@ -232,7 +232,7 @@ final class LocalArtifacts: Sendable {
 
     private func dropOrphan(_ id: KernelID) async throws {
         do { _ = try await repositories.kernels.get(id) } catch let error as CoveyError where error.code == .notFound {
-            try await kernels.remove(id)
+            try await node.gate.discard(.kernel(id), because: .incomplete)
             throw error
         }
     }
@@ -240,7 +240,7 @@ final class LocalArtifacts: Sendable {
     /// A record that went while its copy was made takes the copy with it.
     private func dropOrphan(_ id: ImageID) async throws {
         do { _ = try await repositories.images.get(id) } catch let error as CoveyError where error.code == .notFound {
-            try await images.remove(id)
+            try await node.gate.discard(.image(id), because: .incomplete)
             throw error
         }
     }

@@ -25,6 +25,16 @@ struct DataNote: Hashable, Codable, Sendable {
 
     mutating func name<Subject>(after metadata: Metadata<Subject>) { (name, tenant) = (metadata.name, metadata.tenant) }
 
+    /// What this note of a VM or a volume says about a volume.
+    func note(ofVolume id: VolumeID) -> DataNote {
+        guard machine != nil || !mounts.isEmpty else { return self }
+        var note = DataNote()
+        note.name = mounts.first { $0.volumeID == id }?.volume
+        note.tenant = tenant
+        note.owner = owner
+        return note
+    }
+
     /// The image that a disk or snapshot reads from.
     var backing: ImageID? { machine?.imageID ?? snapshot?.spec.content.imageID }
 }

@@ -86,6 +86,7 @@ struct DataRecovery: Sendable {
                         try removeTree("\(source)/\(name)")
                     }
                     try check("rename", target) { rename(source, target) }
+                    try removeFile("\(target)/\(TrashEntry.recordName)")
                     try syncFolder(parentFolder(target))
                 }
             }
@@ -114,10 +115,10 @@ struct DataRecovery: Sendable {
             error
             as CoveyError where !error.isOutage
         {
-            try await library.remove(metadata.id)
+            try await node.gate.discard(.volume(metadata.id, nil), because: .incomplete)
             throw error
         }
-        try await node.pool.run { try removeTree(source) }
+        try await node.gate.discard(.directory(source), because: .installed)
     }
 
     private func recoverSnapshot(_ note: DataNote, _ metadata: Metadata<Snapshot>) async throws {
@@ -160,7 +161,7 @@ struct DataRecovery: Sendable {
         guard let id, try await ifFound({ try await repositories.images.get(id) }) == nil else { return }
         throw CoveyError(
             .conflict, "the image below its disk has no record",
-            remedy: "recover that first: covey doctor --leaks --recover image:\(id)")
+            remedy: "recover that first: covey trash restore image:\(id)")
     }
 
     private func requireUnused(by id: MachineID) async throws {
@@ -174,6 +175,6 @@ struct DataRecovery: Sendable {
     private static func undescribed(_ kind: DataKind) -> CoveyError {
         CoveyError(
             .unsupported, "this node has no description of the \(kind.rawValue) that the data belonged to",
-            remedy: "copy its files by hand; covey doctor --leaks shows where they are")
+            remedy: "copy its files by hand; covey trash ls -o json shows where they are")
     }
 }

@@ -131,7 +131,7 @@ final class InventoryRecorder: Sendable {
 
 extension DataNote {
     /// It leaves out what a start or stop changes, so that those write no note.
-    fileprivate mutating func describe(_ vm: VirtualMachine, on node: NodeID) {
+    mutating func describe(_ vm: VirtualMachine, on node: NodeID) {
         // Their disks are temporary, and they come in great numbers.
         guard vm.spec.task == nil, vm.spec.pool == nil else { return }
         name(after: vm.metadata)

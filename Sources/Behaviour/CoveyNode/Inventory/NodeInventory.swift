@@ -117,12 +117,19 @@ final class NodeInventory: Sendable {
         guard try await dependents(ofImage: "\(id)").isEmpty else {
             return try await change { $0.retained.insert("\(id)") }
         }
-        if try await !state().retained.contains("\(id)") { try await images.remove(id) }
+        guard try await !state().retained.contains("\(id)") else { return }
+        // Superseded disks are of no use without it.
+        for entry in try await node.trashEntries() where entry.record?.note.backing == id {
+            try await node.gate.discard(.directory(entry.path), because: .evicted)
+        }
+        try await node.gate.discard(.image(id), because: .requested)
     }
 
     /// The same for a kernel.
     func remove(_ id: KernelID) async throws {
-        if try await !state().retained.contains("\(id)") { try await kernels.remove(id) }
+        if try await !state().retained.contains("\(id)") {
+            try await node.gate.discard(.kernel(id), because: .requested)
+        }
     }
 
     /// Removes half-made images and kernels, and those without a record that are not retained.
@@ -133,13 +140,13 @@ final class NodeInventory: Sendable {
         try await change { $0.retained.formUnion(orphans.map(\.description)) }
         let retained = try await state().retained
         if recorded.setAside.isEmpty {
-            _ = try await images.sweep(
-                keeping: Set(recorded.items.map(\.metadata.id) + retained.compactMap { ImageID($0) }))
+            let kept = Set(recorded.items.map(\.metadata.id) + retained.compactMap { ImageID($0) })
+            try await node.gate.discard(.images(except: kept), because: .unused)
         }
         let known = try await repositories.kernels.list()
         if known.setAside.isEmpty {
-            _ = try await kernels.sweep(
-                keeping: Set(known.items.map(\.metadata.id) + retained.compactMap { KernelID($0) }))
+            let kept = Set(known.items.map(\.metadata.id) + retained.compactMap { KernelID($0) })
+            try await node.gate.discard(.kernels(except: kept), because: .unused)
         }
     }
 

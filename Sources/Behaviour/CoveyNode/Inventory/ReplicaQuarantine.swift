@@ -3,35 +3,40 @@ internal import CoveyRepositories
 internal import CoveyStorage
 internal import CoveySystem
 
-/// Turns the copy of another node's VM into a quarantined root disk and quarantined volumes.
+/// Turns the copy of another node's VM or volume into a quarantined root disk and quarantined volumes.
 struct ReplicaQuarantine: Sendable {
     let inventory: NodeInventory
     let disks: any MachineDiskStore
+    let volumes: VolumeCopies
 
-    /// Takes what is left of a damaged copy too, since its other disks may be sound.
+    private var node: NodeContext { inventory.node }
+
+    /// Takes what is left of a damaged copy too, since its other disks may be sound. The caller has the copy's turn.
     func take(_ copy: StoredCopy, of id: MachineID) async throws {
-        let node = inventory.node
         let digest = try await node.pool.run { try copy.settle()?.imageDigest ?? copy.imageDigest() }
         guard fileExists(copy.path) else { return }
-        let (names, owner) = try await node.pool.run { (try listFolder(copy.path), node.notes.read(.vm, "\(id)")) }
-        if names.contains(CopyName.root) {
+        try await volumes.keepNamed(in: copy, of: id)
+        let owner = try await node.pool.run { node.notes.read(.vm, "\(id)") }
+        if fileExists("\(copy.path)/\(CopyName.root)") {
             let directory = "\(node.layout.folder(id))\(NodeInventory.replicaSuffix)-\(node.clock.now().milliseconds)"
             try await node.pool.run { try makeFolder(directory) }
             let origin = if let digest { digest } else { try await imageDigest(of: owner) }
             try await disks.install("\(copy.path)/\(CopyName.root)", at: "\(directory)/root", imageDigest: origin)
         }
-        for name in names where name.hasPrefix(CopyName.volumes) {
+        try await takeVolumes(of: copy, owner)
+    }
+
+    /// Leaves out a file that lives on as a volume, or as a volume's replica.
+    func takeVolumes(of copy: StoredCopy, _ owner: DataNote) async throws {
+        for name in try await node.pool.run({ fileExists(copy.path) ? try listFolder(copy.path) : [] }) {
+            let path = "\(copy.path)/\(name)"
+            guard let old = CopyName.volumeID(in: name), try await !node.pool.run({ try FileIdentity(path).isShared })
+            else { continue }
             let volume = inventory.repositories.inventories.nextID(Volume.self)
-            let mount = owner.mounts.first { $0.volumeID.map(CopyName.volume) == name }
-            try await inventory.volumes.install("\(copy.path)/\(name)", as: volume)
-            try await node.pool.run {
-                try node.notes.update(.volume, "\(volume)") { note in
-                    note.name = mount?.volume
-                    note.tenant = owner.tenant
-                }
-            }
+            try await inventory.volumes.install(path, as: volume)
+            try await node.pool.run { try node.notes.update(.volume, "\(volume)") { $0 = owner.note(ofVolume: old) } }
         }
-        try await node.pool.run { try copy.remove() }
+        try await node.gate.discard(.copy(copy, owner), because: .installed)
     }
 
     /// Empty if the image is not known here. The disk's file is then still kept.

@@ -12,6 +12,7 @@ struct StoreChange {
     let supervisor: any ProcessSupervisor
     let kernels: SharedKernels
     let outputs: TaskOutputs
+    let replicas: ReplicaQuarantine
 
     private var node: NodeContext { inventory.node }
     private var repositories: Repositories { inventory.repositories }
@@ -34,6 +35,7 @@ struct StoreChange {
             }
         }
         if isSameLineage { for entry in try await inventory.entries(.replica) { try await check(replica: entry) } }
+        if isSameLineage { try await quarantineUnknownVolumeCopies() }
         if isSameLineage { try await outputs.retainUnknown() }
         let unknown = try await unknownArtifacts(keepingSpares: isSameLineage)
         try await inventory.change { state in
@@ -118,7 +120,16 @@ struct StoreChange {
             let isMissing = status.conditions.contains { $0.type == .diskMissing }
             guard try await !repositories.nodes.present().union([node.id]).contains(owner) || isMissing else { return }
         }
-        try await ReplicaQuarantine(inventory: inventory, disks: disks).take(StoredCopy(path: entry.path), of: id)
+        try await replicas.take(StoredCopy(path: entry.path), of: id)
+    }
+
+    private func quarantineUnknownVolumeCopies() async throws {
+        for key in try await replicas.volumes.list() {
+            let entry = NodeInventory.Entry(kind: .volume, id: "\(key.volume)", path: "")
+            guard try await inventory.place(of: entry) == .unknown else { continue }
+            let note = try await node.pool.run { [node] in node.notes.read(.replica, key.name) }
+            try await replicas.volumes.with(key) { try await replicas.takeVolumes(of: $0, note) }
+        }
     }
 
     /// A node deletes the files of its own image or kernel before the record. If only the record is gone, the store

@@ -169,7 +169,7 @@ final class TransferController: Sendable {
             if try await isOwner(transfer.kind, id) {
                 if transfer.kind == .volume { try await node.confirm([id.retyped()], in: repositories.volumes) }
             } else {
-                try await removeFiles(transfer.kind, id)
+                try await removeFiles(transfer.kind, id, because: .incomplete)
             }
         }
         recorder.note(transfer.kind, id)
@@ -183,7 +183,7 @@ final class TransferController: Sendable {
             }
             guard starting.isEmpty else { return false }
         }
-        if try await !isOwner(transfer.kind, id) { try await removeFiles(transfer.kind, id) }
+        if try await !isOwner(transfer.kind, id) { try await removeFiles(transfer.kind, id, because: .moved) }
         try node.faults.reach("transfer.released")
         try await transfers.remove(transfer)
         recorder.note(transfer.kind, id)
@@ -199,9 +199,9 @@ final class TransferController: Sendable {
     }
 
     /// An image or kernel stays, as a copy.
-    private func removeFiles(_ kind: DataKind, _ id: MachineID) async throws {
-        if kind == .volume { try await volumes.remove(id.retyped()) }
-        if kind == .snapshot { try await snapshots.snapshots.removeFiles(id.retyped()) }
+    private func removeFiles(_ kind: DataKind, _ id: MachineID, because reason: DeletionGate.Reason) async throws {
+        if kind == .volume { try await node.gate.discard(.volume(id.retyped(), nil), because: reason) }
+        if kind == .snapshot { try await snapshots.snapshots.removeFiles(id.retyped(), because: reason) }
     }
 }
 

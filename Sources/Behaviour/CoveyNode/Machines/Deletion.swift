@@ -1,6 +1,5 @@
 internal import CoveyModel
 internal import CoveyRepositories
-internal import CoveyStorage
 internal import CoveySystem
 
 /// Removes a VM from the host and the store, from any state. Every step is idempotent.
@@ -11,7 +10,6 @@ struct Deletion {
     let operations: OperationsHook
     let copyGuests: CopyGuests
     let channels: ExecChannels
-    let disks: any MachineDiskStore
     let templates: Templates
     let snapshots: SnapshotFiles
     let layers: DiskLayers
@@ -37,9 +35,8 @@ struct Deletion {
                 try await outputs.result(of: assignment) ?? setupError.map { .init(.startFailed, message: $0.message) }
         }
         try await channels.forget(vm.id)
-        try await disks.remove(at: vm.layout.disk(vm.id))
+        try await vm.node.gate.discard(.machine(vm.id, machine), because: machine.reasonToDiscard)
         try vm.faults.reach("delete.disk")
-        try await vm.pool.run { [vm] in try removeTree(vm.layout.folder(vm.id)) }
         let owned = [machine.status.forking, machine.status.suspended?.template, machine.pendingFork?.template]
         for case let template? in owned { try await templates.remove(template) }
         if let request = machine.pendingFork, request.isSnapshot { try await snapshots.abandon(request.template) }
@@ -68,6 +65,16 @@ struct Deletion {
 }
 
 extension VirtualMachine {
+    fileprivate var reasonToDiscard: DeletionGate.Reason {
+        switch spec.deletionReason.flatMap(DeletionReason.init) {
+        case .expired: spec.leavesTrash ? .expired : .temporary
+        case .replaced: spec.leavesTrash ? .replaced : .temporary
+        case .finished: .temporary
+        case .failedCreation: .incomplete
+        case .requested, nil: .requested
+        }
+    }
+
     /// Its anonymous volumes under `--rm`, or else the copies that it got for a first run that never began.
     fileprivate var volumesToDiscard: [VolumeMount] {
         if spec.removeWhenStopped { return spec.declaredVolumes.filter(\.anonymous) }

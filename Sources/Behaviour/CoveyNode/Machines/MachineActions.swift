@@ -27,7 +27,7 @@ struct MachineActions {
         case .pause: try await pause.pause(machine)
         case .resume: try await pause.resume(machine)
         case .expire: try await expiry.expire(machine)
-        case .markForDeletion: try await vm.store.updateSpec { $0.deleting = true }
+        case .markForDeletion: try await vm.store.updateSpec { $0.markDeleted(because: .finished) }
         case .acknowledgeStart:
             try await vm.store.updateStatus { status in
                 status.observedStart = machine.spec.startRequest

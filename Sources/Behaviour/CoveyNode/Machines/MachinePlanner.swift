@@ -149,7 +149,7 @@ package struct MachinePlanner: Sendable {
         if spec.hold != nil {
             if !ended { return .settle }
             guard status.suspended == nil else { return .nothing }
-            return spec.removeWhenStopped && status.runGeneration > 0 ? .markForDeletion : .nothing
+            return spec.removeWhenStopped && status.runGeneration > 0 && !spec.isProtected ? .markForDeletion : .nothing
         }
         // What it waited with in its pool is gone: another one is made.
         if ended && spec.pool != nil { return .markForDeletion }
@@ -157,7 +157,7 @@ package struct MachinePlanner: Sendable {
         case .stopped:
             if !ended { return .settle }
             guard status.suspended == nil else { return .nothing }
-            return spec.removeWhenStopped && status.runGeneration > 0 && !spec.protected ? .markForDeletion : .nothing
+            return spec.removeWhenStopped && status.runGeneration > 0 && !spec.isProtected ? .markForDeletion : .nothing
         case .running, .paused:
             if spec.startRequest > status.observedStart || spec.restartRequest > status.observedRestart {
                 return .start(.requested)
@@ -182,7 +182,7 @@ package struct MachinePlanner: Sendable {
             }
             // A start that cannot go on with what is kept leaves it.
             guard status.suspended == nil else { return .nothing }
-            return spec.removeWhenStopped && !spec.protected ? .markForDeletion : .nothing
+            return spec.removeWhenStopped && !spec.isProtected ? .markForDeletion : .nothing
         }
     }
 }

@@ -70,8 +70,7 @@ extension MachineWorker {
             DiskCopyHook(vm: vm, copies: services.diskCopies),
         ]
         let departure = Departure(
-            vm: vm, loans: services.loans, gate: services.volumeGate, channels: channels, disks: host.disks,
-            volumes: host.volumes, layers: layers)
+            vm: vm, loans: services.loans, gate: services.volumeGate, channels: channels, layers: layers)
         let secrets: [any MachineHook] = services.secrets.map { [SecretsHook(vm, secrets: $0)] } ?? []
         let hooks = Hooks(Self.clusterHooks(vm, services, saved, departure) + registered + secrets + extraHooks)
 
@@ -95,7 +94,7 @@ extension MachineWorker {
             seating: services.seating)
         let deletion = Deletion(
             vm: vm, hooks: hooks, cleanup: cleanup, operations: operations, copyGuests: services.copyGuests,
-            channels: channels, disks: host.disks, templates: templates, snapshots: files, layers: layers,
+            channels: channels, templates: templates, snapshots: files, layers: layers,
             visits: services.visits, outputs: services.taskOutputs, disk: services.disk)
         self.init(
             vm: vm, hooks: hooks, runner: runner,

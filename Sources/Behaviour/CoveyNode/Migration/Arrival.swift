@@ -55,6 +55,7 @@ struct Arrival {
         )
         let state = try await pool.run { fileExists(marker) ? try readText(marker) : nil }
         if state != done {
+            if move.lacksRootDisk { try await copies.volumes.assemble(copy, of: vm.id, as: "move", from: move.volumes) }
             let header = move.hasCopy ? try await pool.run { try copy.settle() } : nil
             guard header != nil || !move.hasCopy else {
                 throw CoveyError(
@@ -76,8 +77,9 @@ struct Arrival {
             if let header { try await link(copy, header, move) }
             try vm.faults.reach("arrival.linked")
             try await pool.run { try writeFileAtomically(marker, Array(done.utf8)) }
+            try await copies.volumes.keepNamed(in: copy, of: vm.id)
             // A later copy may be the replica that the next migration leaves here.
-            try await pool.run { try copy.remove() }
+            try await vm.node.gate.discard(.copy(copy, DataNote()), because: .installed)
         }
     }
 

@@ -12,6 +12,11 @@ enum CopyName {
 
     static func volume(_ id: VolumeID) -> String { "\(volumes)\(id)" }
 
+    /// Nil if it is not the name of a volume.
+    static func volumeID(in name: String) -> VolumeID? {
+        name.hasPrefix(volumes) ? VolumeID(String(name.dropFirst(volumes.count))) : nil
+    }
+
     /// Whether a name is one of these, and stays inside the copy's directory.
     static func isValid(_ name: String) -> Bool {
         if name.hasPrefix(volumes) { return VolumeID(String(name.dropFirst(volumes.count))) != nil }

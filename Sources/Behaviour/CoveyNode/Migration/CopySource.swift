@@ -48,11 +48,11 @@ struct CopySource: Sendable {
         }
     }
 
-    /// Sends what a replica has of a VM without a run. Returns the amount of data.
+    /// Sends what a replica has of a VM without a run, or only what differs from its replica. Returns the amount of data.
     func sendDisks(of machine: VirtualMachine, as id: String, to node: NodeID) async throws -> ByteCount {
         try await requireRootDisk(of: machine)
         let key = name(of: vm.layout.hostKey(vm.id))
-        return try await sendFiles(of: machine, as: id, to: node) {
+        return try await sendFiles(of: machine, as: id, to: node, since: machine.comparableReplica(on: node)) {
             CopyName.files + $0 == key
         } report: { _, _ in
         }
@@ -70,7 +70,8 @@ struct CopySource: Sendable {
     /// Sends the root disk, the volumes, and some other files of the VM's directory.
     @discardableResult
     private func sendFiles(
-        of machine: VirtualMachine, as id: String, to node: NodeID, including isIncluded: (String) -> Bool,
+        of machine: VirtualMachine, as id: String, to node: NodeID, since base: String? = nil,
+        including isIncluded: (String) -> Bool,
         report: @escaping @Sendable (_ done: Int64, _ total: Int64) -> Void
     ) async throws -> ByteCount {
         let folder = vm.layout.folder(vm.id)
@@ -97,6 +98,13 @@ struct CopySource: Sendable {
             }
             for id in machine.spec.volumeIDs { files.append((CopyName.volume(id), try await volumes.volume(id).path)) }
             let total = try await vm.pool.run { [files] in try files.reduce(0) { try $0 + FileFacts($1.path).allocated }
+            }
+            if let base {
+                let changes = CopyHeader(machine: vm.id, id: id, base: base, imageDigest: digest)
+                let disks = files.filter { !$0.name.hasPrefix(CopyName.files) }
+                if let sent = try await CopyDelta(peers: peers, pool: vm.pool).send(disks, changes, to: node) {
+                    return sent
+                }
             }
             let header = CopyHeader(machine: vm.id, id: id, base: nil, imageDigest: digest)
             try await peers.send(header, to: node) { [files] sink in
@@ -235,6 +243,16 @@ struct CopySource: Sendable {
         }
         try await remove()
         return result
+    }
+}
+
+extension VirtualMachine {
+    /// The id of its replica on a node, if that has a file for each of its disks.
+    fileprivate func comparableReplica(on node: NodeID) -> String? {
+        guard let replica, replica.node == node, !replica.inherited, replica.afterRun != 0,
+            Set(replica.volumes) == Set(spec.volumeIDs)
+        else { return nil }
+        return replica.copy
     }
 }
 

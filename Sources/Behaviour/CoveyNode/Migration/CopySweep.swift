@@ -4,7 +4,7 @@ internal import CoveyStorage
 internal import CoveySystem
 internal import Synchronization
 
-/// Removes the copies of VMs that can no longer be needed.
+/// Removes the copies of VMs and volumes that can no longer be needed.
 final class CopySweep: Sendable {
     private let node: NodeContext
     private let repositories: Repositories
@@ -13,13 +13,14 @@ final class CopySweep: Sendable {
     private let quarantine: ReplicaQuarantine
     /// The copies that the last sweep found unneeded. A sender stores that it has a replica only after sending it.
     private let doomed = Mutex<Set<MachineID>>([])
+    private let doomedVolumes = Mutex<Set<VolumeCopies.Key>>([])
 
     init(_ services: NodeServices) {
         node = services.node
         repositories = services.host.repositories
         copies = services.incoming
         recorder = services.recorder
-        quarantine = ReplicaQuarantine(inventory: services.inventory, disks: services.host.disks)
+        quarantine = services.replicaQuarantine
     }
 
     /// Removes the copies that this sweep and the last one found unneeded.
@@ -28,13 +29,16 @@ final class CopySweep: Sendable {
             guard let id = MachineID(name), !copies.isInUse(id) else { continue }
             try await copies.with(id) { try await sweep(id, $0) }
         }
+        for key in try await copies.volumes.list() where !copies.volumes.isInUse(key) {
+            try await copies.volumes.with(key) { try await sweep(key, $0) }
+        }
     }
 
     private func sweep(_ id: MachineID, _ copy: StoredCopy) async throws {
         let hasArrived = copies.takeArrival(id)
         let wasDoomed = doomed.withLock { $0.remove(id) != nil } && !hasArrived
         // A daemon that died just after a live migration has left that one's staging directory.
-        try await node.pool.run { try copy.live.remove() }
+        try await node.gate.discard(.copy(copy.live, DataNote()), because: .temporary)
         let transfer = try await repositories.replicas.transfer(of: id)
         let machine = try await ifFound { try await repositories.machines.get(id) }
         if let transfer {
@@ -43,14 +47,39 @@ final class CopySweep: Sendable {
             }
             try await repositories.transfers.remove(transfer)
         }
+        let note = try await node.pool.run { [node] in node.notes.read(.vm, "\(id)") }
         if let machine {
             recorder.note(.vm, id)
             if try await isNeeded(by: machine) { return }
-        } else if try await wasLostWithItsNode(id) {
+        } else if try await isLost(note.owner) {
             try await quarantine.take(copy, of: id)
         }
         guard wasDoomed else { return doomed.withLock { _ = $0.insert(id) } }
-        try await node.pool.run { try copy.remove() }
+        try await copies.volumes.keepNamed(in: copy, of: id)
+        try await node.gate.discard(.copy(copy, note), because: .obsoleteReplica)
+    }
+
+    private func sweep(_ key: VolumeCopies.Key, _ copy: StoredCopy) async throws {
+        let wasDoomed = doomedVolumes.withLock { $0.remove(key) != nil }
+        let volume = try await ifFound { try await repositories.volumes.get(key.volume) }
+        if let volume { try await copies.volumes.describe(key, volume) }
+        let note = try await node.pool.run { [node] in node.notes.read(.replica, key.name) }
+        let mayBeLast = if let volume { volume.status.state == .failed } else { try await isLost(note.owner) }
+        if mayBeLast {
+            try await quarantine.takeVolumes(of: copy, note)
+        } else {
+            if let volume, try await isNeeded(key, by: volume) { return }
+            guard wasDoomed else { return doomedVolumes.withLock { _ = $0.insert(key) } }
+            try await node.gate.discard(.copy(copy, note), because: .obsoleteReplica)
+        }
+        try await node.pool.run { [node] in try node.notes.update(.replica, key.name) { $0 = DataNote() } }
+    }
+
+    /// One that the record does not name stays while the volume's node is silent.
+    private func isNeeded(_ key: VolumeCopies.Key, by volume: Volume) async throws -> Bool {
+        if copies.volumes.key(of: volume) == key { return true }
+        guard let owner = volume.status.node, owner != node.id else { return false }
+        return try await !repositories.nodes.present().contains(owner)
     }
 
     /// A copy that the record does not name stays for as long as it may be the only one besides the VM's own disks.
@@ -74,10 +103,9 @@ final class CopySweep: Sendable {
         }
     }
 
-    private func wasLostWithItsNode(_ id: MachineID) async throws -> Bool {
-        guard let owner = try await node.pool.run({ [node] in node.notes.read(.vm, "\(id)").owner }) else {
-            return false
-        }
+    /// Whether the node that had the original was removed by force.
+    private func isLost(_ owner: NodeID?) async throws -> Bool {
+        guard let owner else { return false }
         if try await ifFound({ try await repositories.nodes.get(owner) }) == nil { return true }
         // A forced removal fences the node first, and removes it last.
         return try await repositories.fencing.marks()[owner]?.isConfirmed == true

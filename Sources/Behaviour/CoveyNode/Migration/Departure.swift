@@ -1,6 +1,5 @@
 internal import CoveyModel
 internal import CoveyRepositories
-internal import CoveyStorage
 internal import CoveySystem
 internal import Logging
 
@@ -12,8 +11,6 @@ struct Departure: Sendable {
     let loans: DiskLoans
     let gate: VolumeGate
     let channels: ExecChannels
-    let disks: any MachineDiskStore
-    let volumes: any VolumeLibrary
     let layers: DiskLayers
 
     /// - Parameter send: Copies its files to the target. Nothing writes to them from then until the VM has left.
@@ -41,9 +38,9 @@ struct Departure: Sendable {
 
     func removeFiles(of machine: VirtualMachine) async throws {
         try await channels.forget(vm.id)
-        for id in machine.spec.volumeIDs { try await volumes.remove(id) }
-        try await disks.remove(at: vm.layout.disk(vm.id))
-        try await vm.pool.run { try removeTree(vm.layout.folder(vm.id)) }
+        let reason: DeletionGate.Reason = machine.spec.role.allows(.trash) ? .moved : .temporary
+        for id in machine.spec.volumeIDs { try await vm.node.gate.discard(.volume(id, machine), because: .moved) }
+        try await vm.node.gate.discard(.machine(vm.id, machine), because: reason)
         try await layers.collect()
     }
 }

@@ -9,6 +9,7 @@ internal import Synchronization
 
 /// Receives replicas and migrating VMs.
 final class IncomingCopies: Sendable {
+    let volumes: VolumeCopies
     private let node: NodeContext
     private let machines: NodeMachines
     private let nodes: Nodes
@@ -20,8 +21,9 @@ final class IncomingCopies: Sendable {
 
     init(
         _ node: NodeContext, machines: NodeMachines, nodes: Nodes, artifacts: LocalArtifacts, drivers: Drivers,
-        templates: DefaultTemplates
+        templates: DefaultTemplates, volumes: Volumes
     ) {
+        self.volumes = VolumeCopies(node, records: volumes, machineTurns: turns)
         self.templates = templates
         self.nodes = nodes
         self.node = node
@@ -49,8 +51,9 @@ final class IncomingCopies: Sendable {
     }
 
     func receive(_ header: CopyHeader, from sender: NodeID, next: () async throws -> CopyPart?) async throws {
+        if let key = VolumeCopies.Key(header) { return try await receive(volume: key, header, from: sender, next) }
         try await with(header.machine) { copy in
-            try await check(header, from: sender)
+            try await volumes.assemble(copy, of: try await check(header, from: sender))
             if let base = header.base { try await node.pool.run { try copy.require(base) } }
             // The sender only asks whether its replica is still here.
             if header.base == header.id {
@@ -58,6 +61,40 @@ final class IncomingCopies: Sendable {
                 return
             }
             try await store(header, in: copy, next) { try await check(header, from: sender) }
+        }
+    }
+
+    /// See ``MachineReceiver/digests(of:to:)``.
+    func digests(of header: CopyHeader, to sink: @escaping DigestSink) async throws {
+        try await with(header.machine) { copy in
+            let files = try await node.pool.run {
+                try copy.require(header.id)
+                return try copy.complete()?.files ?? []
+            }
+            for name in files.map(\.name) where !name.hasPrefix(CopyName.files) {
+                try await BlockDigest.hash("\(copy.path)/\(name)", as: name, on: node.pool, to: sink)
+            }
+        }
+    }
+
+    private func receive(
+        volume key: VolumeCopies.Key, _ header: CopyHeader, from sender: NodeID, _ next: () async throws -> CopyPart?
+    ) async throws {
+        let volume = try await volumes.records.get(key.volume)
+        guard volume.status.node == sender, sender != node.id else {
+            throw CoveyError(.conflict, "volume \(volume.metadata.name) has moved")
+        }
+        guard header.base == nil else {
+            // The sender only asks whether its replica is still here.
+            while try await next() != nil {}
+            if try await volumes.file(of: volume) == nil {
+                throw CoveyError(.notFound, "the other node has lost the replica")
+            }
+            return
+        }
+        try await volumes.with(key) { copy in
+            try await store(header, in: copy, next) {}
+            try await volumes.describe(key, volume)
         }
     }
 
@@ -74,8 +111,12 @@ final class IncomingCopies: Sendable {
             let manifest = try await stage(header, in: copy.staging, next)
             try await confirm()
             try node.faults.reach("copy.staged")
+            // The new copy may lack a volume that the VM has given up.
+            if header.base == nil, VolumeCopies.Key(header) == nil {
+                try await volumes.keepNamed(in: copy, of: header.machine)
+            }
             try await node.pool.run { try copy.commit(manifest) }
-            arrivals.withLock { _ = $0.insert(header.machine) }
+            if VolumeCopies.Key(header) == nil { arrivals.withLock { _ = $0.insert(header.machine) } }
         } catch {
             try await Task { try await node.pool.run { try removeTree(copy.staging) } }.value
             throw error
@@ -86,12 +127,14 @@ final class IncomingCopies: Sendable {
     func takeArrival(_ id: MachineID) -> Bool { arrivals.withLock { $0.remove(id) != nil } }
 
     /// A node that has lost the VM, or a replica that is late, must not replace the copy that the VM starts from.
-    private func check(_ header: CopyHeader, from sender: NodeID) async throws {
+    @discardableResult
+    private func check(_ header: CopyHeader, from sender: NodeID) async throws -> VirtualMachine {
         let machine = try await machines.get(header.machine)
         guard machine.status.node == sender, sender != node.id, machine.pendingMigration?.id ?? header.id == header.id
         else { throw CoveyError(.conflict, "vm \(machine.metadata.name) is moving, or has moved") }
         // The replica elsewhere would be given up for one on a node that is being emptied.
         if let holder = machine.replica?.node, holder != node.id { try await nodes.get(node.id).requireOpen() }
+        return machine
     }
 
     /// Writes a copy's files to a directory, and syncs them.

@@ -38,7 +38,12 @@ final class IncomingMachines: MachineReceiver {
             return try await transfers.receive(header, from: sender, next: next)
         }
         try await copies.receive(header, from: sender, next: next)
-        if header.base == nil { recorder.note(.vm, header.machine) }
+        if header.base == nil, VolumeCopies.Key(header) == nil { recorder.note(.vm, header.machine) }
+    }
+
+    func digests(of header: CopyHeader, to sink: @escaping DigestSink) async throws {
+        try await waitUntilOpen()
+        try await copies.digests(of: header, to: sink)
     }
 
     func takeOver(_ header: CopyHeader, from sender: NodeID, over link: LiveLink) async throws {
@@ -104,7 +109,7 @@ final class IncomingMachines: MachineReceiver {
     }
 
     private func remove(_ incoming: IncomingRun) async throws {
-        try await node.pool.run { try incoming.copy.remove() }
+        try await node.gate.discard(.copy(incoming.copy, DataNote()), because: .temporary)
         for run in try await runs.list(node.id, of: incoming.vm.id).items { try await incoming.removeIfAbandoned(run) }
     }
 }

@@ -94,9 +94,8 @@ struct IncomingRun: Sendable {
         await networks.release(id)
         try await vm.pool.run { try removeTree(layout.runFolder(id, run.generation)) }
         if let installed = try await vm.pool.run({ try arrival.volumes(installedForRun: run.generation) }) {
-            for volume in installed { try await volumes.remove(volume) }
-            try await disks.remove(at: layout.disk(id))
-            try await vm.pool.run { try removeTree(layout.folder(id)) }
+            for volume in installed { try await vm.node.gate.discard(.volume(volume, nil), because: .incomplete) }
+            try await vm.node.gate.discard(.machine(id, nil), because: .incomplete)
         }
         try await runs.forget(vm.node.id, id, generation: run.generation)
     }

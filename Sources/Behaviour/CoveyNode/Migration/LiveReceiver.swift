@@ -73,10 +73,8 @@ final class LiveReceiver: Sendable {
 
     private func stage() async throws -> StoredCopy.Manifest {
         let copy = incoming.copy
-        try await vm.pool.run {
-            try copy.remove()
-            try makeFolder(copy.staging)
-        }
+        try await vm.node.gate.discard(.copy(copy, DataNote()), because: .temporary)
+        try await vm.pool.run { try makeFolder(copy.staging) }
         return try await incoming.copies.stage(header, in: copy.staging) { try await link.receiveCopy() }
     }
 

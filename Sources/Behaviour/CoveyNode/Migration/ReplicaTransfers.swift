@@ -33,6 +33,7 @@ struct ReplicaTransfers: Sendable {
     /// Sends a replica that is here. Errors: ``ErrorCode/notFound`` if it is not.
     func send(_ transfer: Transfer, of id: MachineID) async throws {
         try await copies.with(id) { copy in
+            try await copies.volumes.assemble(copy, of: try await repositories.machines.get(id))
             let manifest = try await node.pool.run { try copy.settle() == nil ? nil : try copy.complete() }
             guard let manifest else { throw CoveyError(.notFound, "the node has lost the replica") }
             let header = CopyHeader(

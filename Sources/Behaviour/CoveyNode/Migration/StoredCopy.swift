@@ -4,7 +4,7 @@ internal import CoveySystem
 internal import FoundationEssentials
 internal import Glibc
 
-/// A node's copy of the files of another node's VM. All of its methods block.
+/// A node's copy of the files of another node's VM or volume. All of its methods block.
 ///
 /// A transfer is written to `ID.new`, becomes durable as `ID.next`, and is then applied to `ID`, which can be repeated.
 struct StoredCopy: Sendable {
@@ -72,7 +72,19 @@ struct StoredCopy: Sendable {
         _ = try settle()
     }
 
-    func remove() throws { for directory in [next, path, staging] { try remove(directory) } }
+    /// Makes hard links to files a complete copy.
+    func commit(_ header: CopyHeader, linking files: [(name: String, path: String)]) throws {
+        try removeTree(staging)
+        try makeFolder(staging)
+        var manifest = Manifest(header: header)
+        for file in files {
+            try check("link", file.path) { link(file.path, "\(staging)/\(file.name)") }
+            manifest.files.append(Manifest.File(name: file.name, size: try FileFacts(file.path).size))
+        }
+        try commit(manifest)
+    }
+
+    func remove(_: DeletionGate.Pass) throws { for directory in [next, path, staging] { try remove(directory) } }
 
     /// The manifest goes first: without it a directory counts as missing.
     private func remove(_ directory: String) throws {

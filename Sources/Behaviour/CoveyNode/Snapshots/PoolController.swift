@@ -147,7 +147,7 @@ final class PoolController: Sendable {
     private func drop(_ machine: VirtualMachine) async throws {
         do {
             try await repositories.machines.writer(for: machine.metadata.id, on: node.id).updateSpec { spec in
-                if spec.pool == machine.spec.pool { spec.deleting = true }
+                if spec.pool == machine.spec.pool { spec.markDeleted(because: .finished) }
             }
         } catch let error as CoveyError where error.code == .notFound {
             return

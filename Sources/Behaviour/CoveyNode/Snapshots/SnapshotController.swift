@@ -57,7 +57,7 @@ final class SnapshotController: Sendable {
             where machine.beginsAsCopy && machine.isItsOwnOrigin && machine.spec.origin?.template == id.template {
                 try await machines.writer(machine.metadata.id).updateSpec { $0.origin = nil }
             }
-            try await files.remove(id.template)
+            try await files.remove(id.template, because: snapshot.spec.expired ? .expired : .requested)
             try node.faults.reach("snapshot.removed")
             try await settle(id)
         } else if snapshot.status.state.isAwaited {

@@ -7,7 +7,6 @@ internal import CoveySystem
 final class SnapshotFiles: Sendable {
     private let node: NodeContext
     private let records: Snapshots
-    private let disks: any MachineDiskStore
     private let layers: DiskLayers
     let memories: SharedMemories
     let volumes: SnapshotVolumes
@@ -15,12 +14,11 @@ final class SnapshotFiles: Sendable {
     let imports = Turns<SnapshotID>()
 
     init(
-        _ node: NodeContext, records: Snapshots, disks: any MachineDiskStore, layers: DiskLayers,
+        _ node: NodeContext, records: Snapshots, layers: DiskLayers,
         memories: SharedMemories, volumes: SnapshotVolumes
     ) {
         self.node = node
         self.records = records
-        self.disks = disks
         self.layers = layers
         self.memories = memories
         self.volumes = volumes
@@ -107,19 +105,17 @@ final class SnapshotFiles: Sendable {
     /// Removes a snapshot unless it is complete. Idempotent.
     func abandon(_ template: TemplateID) async throws {
         guard let snapshot = try await snapshot(template), snapshot.status.state.isAwaited else { return }
-        try await remove(template)
+        try await remove(template, because: .incomplete)
     }
 
     /// Removes a snapshot's files and then its record, so that a failure can be retried. Idempotent.
-    func remove(_ template: TemplateID) async throws {
-        try await removeFiles(template)
+    func remove(_ template: TemplateID, because reason: DeletionGate.Reason) async throws {
+        try await removeFiles(template, because: reason)
         try await records.remove(template.snapshot)
     }
 
-    func removeFiles(_ template: TemplateID) async throws {
-        try await node.pool.run { try self.directory(template).remove() }
-        try await volumes.remove(template)
-        try await disks.remove(at: node.layout.snapshotDisk(template))
+    func removeFiles(_ template: TemplateID, because reason: DeletionGate.Reason) async throws {
+        try await node.gate.discard(.snapshot(template), because: reason)
         try node.faults.reach("snapshot.files")
         try await layers.collect()
     }

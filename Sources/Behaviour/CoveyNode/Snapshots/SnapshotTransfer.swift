@@ -52,7 +52,7 @@ package struct SnapshotTransfer: Sendable {
         guard let disks = layers.disks else {
             throw CoveyError(.unsupported, "this node's root disks do not support layers")
         }
-        try await snapshots.removeFiles(template)
+        try await snapshots.removeFiles(template, because: .incomplete)
         try await snapshots.volumes.adopt(template, from: directory)
         let (kept, disk) = (snapshots.directory(template), "\(directory)/\(SnapshotArchive.disk)")
         try await node.pool.run {

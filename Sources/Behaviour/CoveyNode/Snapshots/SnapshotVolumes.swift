@@ -30,7 +30,7 @@ struct SnapshotVolumes: Sendable {
         let directory = node.layout.snapshotVolumes(template)
         if fileExists(directory) {
             try await store([], template, writer)
-            try await remove(template)
+            try await node.gate.discard(.directory(directory), because: .incomplete)
         }
         guard !mounts.isEmpty else { return }
         try await repositories.nodes.require(.volumeSnapshots)
@@ -101,11 +101,6 @@ struct SnapshotVolumes: Sendable {
             try sync(target)
             return names.map { "\(directory)/\($0)" }
         }
-    }
-
-    /// Removes a snapshot's copies. Idempotent.
-    func remove(_ template: TemplateID) async throws {
-        try await node.pool.run { try removeTree(node.layout.snapshotVolumes(template)) }
     }
 
     /// Call it inside the gate: a volume that the VM does not use can be detached at any time, and get another writer.

@@ -1,5 +1,4 @@
 internal import CoveyModel
-internal import CoveyStorage
 internal import CoveySystem
 internal import CoveyVMM
 
@@ -9,13 +8,11 @@ final class Templates: Sendable {
     let exports = Turns<TemplateID>()
     private let node: NodeContext
     private let memories: any MemoryKeeper
-    private let disks: any MachineDiskStore
     private let layers: DiskLayers
 
-    init(_ node: NodeContext, memories: any MemoryKeeper, disks: any MachineDiskStore, layers: DiskLayers) {
+    init(_ node: NodeContext, memories: any MemoryKeeper, layers: DiskLayers) {
         self.node = node
         self.memories = memories
-        self.disks = disks
         self.layers = layers
     }
 
@@ -37,7 +34,7 @@ final class Templates: Sendable {
     func remove(_ template: TemplateID) async throws {
         try await memories.drop(template)
         try await node.pool.run { try self.directory(template).remove() }
-        try await disks.remove(at: node.layout.templateDisk(template))
+        try await node.gate.discard(.disk(node.layout.templateDisk(template)), because: .temporary)
     }
 
     /// Removes the templates that a killed daemon left and none of these VMs needs.

@@ -34,13 +34,19 @@ struct VolumeRevert: Sendable {
         guard machine.beginsAsCopy, machine.isItsOwnOrigin, let template = machine.spec.origin?.template,
             let snapshot = try await snapshots.snapshot(template)
         else { return }
+        var kept: [String] = []
         do {
             try await snapshots.verify(snapshot, diskOver: image)
+            kept = try await keepInTrash(machine, before: snapshot)
             if snapshot.status.volumes.isEmpty { return }
             try await stage(snapshot)
         } catch let error where !error.stopsWorker {
             let problem = CoveyError.wrapping(error)
             if problem.isOutage { throw problem }
+            let isCommitted = try await vm.pool.run { try Self.committed(vm.id, vm.layout) != nil }
+            for path in kept where !isCommitted {
+                try await vm.node.gate.discard(.directory(path), because: .installed)
+            }
             try await finish()
             // Its disks match each other, so its next start is an ordinary one.
             try await vm.store.updateSpec { $0.origin = nil }
@@ -68,6 +74,19 @@ struct VolumeRevert: Sendable {
             }
         }
         try await vm.pool.run { try removeTree(directory) }
+    }
+
+    /// The files are replaced, and never written over, so links keep their data. Returns the entries.
+    private func keepInTrash(_ machine: VirtualMachine, before snapshot: Snapshot) async throws -> [String] {
+        let reason = "it was reverted to snapshot \(snapshot.metadata.name)"
+        let volumes = machine.spec.writableVolumes.compactMap(\.volumeID).filter(
+            snapshot.status.volumes.map(\.id).contains)
+        return try await vm.pool.run { [trash = vm.node.gate.trash] in
+            let root =
+                machine.spec.role.allows(.trash) ? try trash.addRootDisk(of: vm.id, machine, because: reason) : nil
+            return try ([root] + volumes.map { try trash.add(volume: $0, of: machine, because: reason) }).compactMap(
+                \.self)
+        }
     }
 
     private func stage(_ snapshot: Snapshot) async throws {

@@ -26,7 +26,7 @@ final class AttemptHook: AdmissionHook, ReconcileHook, MachineJob {
                 let hasResult = try await attempt.run()
                 try await vm.store.updateSpec { spec in
                     spec.wanted = .stopped
-                    if hasResult { spec.deleting = true }
+                    if hasResult { spec.markDeleted(because: .finished) }
                 }
             } catch let error where !(error is FaultInjected) {
                 try Task.checkCancellation()

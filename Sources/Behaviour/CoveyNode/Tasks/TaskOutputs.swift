@@ -71,8 +71,7 @@ package struct TaskOutputs: Sendable {
             if parts.count == 2, let task = TaskID(String(parts[0])), let attempt = Int(parts[1]) {
                 try await keepLog(of: id, task, attempt)
             }
-            try await services.host.disks.remove(at: node.layout.disk(id))
-            try await node.pool.run { try removeTree(node.layout.folder(id)) }
+            try await node.gate.discard(.machine(id, nil), because: .temporary)
         }
     }
 

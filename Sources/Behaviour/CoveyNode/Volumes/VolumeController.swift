@@ -15,13 +15,14 @@ final class VolumeController: Sendable {
     private let transfer: VolumeTransfer
     private let library: any VolumeLibrary
     private let gate: VolumeGate
+    private let replicas: VolumeCopies
     private let progress: ProgressBoard
     private let loop: ControllerLoop<Volume>
     private let creations = Mutex<[VolumeID: Task<StoredVolume, any Error>]>([:])
 
     init(
         _ node: NodeContext, records: Volumes, operations: Operations, transfer: VolumeTransfer,
-        library: any VolumeLibrary, gate: VolumeGate, progress: ProgressBoard
+        library: any VolumeLibrary, gate: VolumeGate, replicas: VolumeCopies, progress: ProgressBoard
     ) {
         self.node = node
         self.records = records
@@ -29,6 +30,7 @@ final class VolumeController: Sendable {
         self.transfer = transfer
         self.library = library
         self.gate = gate
+        self.replicas = replicas
         self.progress = progress
         loop = ControllerLoop(node, isConcurrent: true, retryDelay: nil)
     }
@@ -74,6 +76,10 @@ final class VolumeController: Sendable {
         }
         if volume.spec.deleting { return try await remove(volume) }
         switch volume.status.state {
+        case .building where volume.isFailingOver:
+            try await installReplica(of: volume)
+            changed()
+            loop.enqueue(id)
         case .building where volume.spec.snapshot != nil: try await settleRestored(volume, changed)
         case .pending, .building:
             try await make(volume)
@@ -187,6 +193,29 @@ final class VolumeController: Sendable {
         }
     }
 
+    /// Puts the replica of a lost node's volume in its place. An older file here is quarantined.
+    private func installReplica(of volume: Volume) async throws {
+        let id = volume.metadata.id
+        guard let file = try await replicas.file(of: volume) else {
+            try await records.updateStatus(id) { status in
+                status.state = .failed
+                status.lastError = .dataMissing(.volume, volume.metadata.name)
+            }
+            return
+        }
+        let present = try await ifFound { try await library.volume(id).path }
+        try await node.pool.run { [place = library.place(id)] in
+            if let present, try FileIdentity(present).inode != FileIdentity(file).inode { _ = try moveAside(place) }
+        }
+        try await library.install(file, as: id)
+        let stored = try await library.grow(id, to: volume.status.size ?? volume.spec.size)
+        try await node.confirm([id], in: records)
+        try await records.updateStatus(id) { status in
+            status.becomeReady(stored)
+            status.replication?.replica = nil
+        }
+    }
+
     /// One that was never whole is taken away again; the operation keeps what went wrong.
     private func abandon(_ volume: Volume, _ error: CoveyError) async throws {
         let id = volume.metadata.id
@@ -194,7 +223,7 @@ final class VolumeController: Sendable {
         try await settle(id, upTo: volume.metadata.generation) { kind in
             kind == .createVolume && error.code != .cancelled ? (.failed, error) : (.cancelled, nil)
         }
-        try await library.remove(id)
+        try await node.gate.discard(.volume(id, nil), because: .incomplete)
         try await discardUpload(of: volume)
         try await records.remove(id)
     }
@@ -221,7 +250,7 @@ final class VolumeController: Sendable {
 
     private func remove(_ volume: Volume) async throws {
         let id = volume.metadata.id
-        try await library.remove(id)
+        try await node.gate.discard(.volume(id, nil), because: volume.spec.deleting ? .requested : .incomplete)
         try await discardUpload(of: volume)
         try node.faults.reach("volume.removed")
         try await records.remove(id)

@@ -49,6 +49,20 @@ package struct BackupRequests: Sendable {
         }
     }
 
+    /// Makes the next backup due if a VM's status names one that its store lacks. Returns whether it does.
+    ///
+    /// - Parameters:
+    ///   - machine: As it was before the store was listed.
+    ///   - backups: The complete backups of its schedule's store.
+    @discardableResult
+    package func compare(_ machine: VirtualMachine, with backups: [Backup]) async throws -> Bool {
+        guard !machine.isBackupStatusTrue(of: backups) else { return false }
+        try await record(for: machine.metadata.id) { [claimed = machine.status.backup?.scheduledAt] status in
+            if status?.scheduledAt == claimed { status?.forgetLastBackup() }
+        }
+        return true
+    }
+
     /// Changes a VM's backup status and its condition, on whichever node it is now. A deleted VM is no error.
     package func record(for id: MachineID, _ change: @Sendable (inout BackupStatus?) -> Void = { _ in }) async throws {
         let machines = Machines(core)

@@ -112,6 +112,17 @@ package struct BackupStores: ResourceRepository {
                 remedy: "remove it first: covey backup schedule \(user) --off",
                 resource: ResourceReference("backup store", name))
         }
+        let services = try await Services(core: core).list(tenant).items
+        if let user = services.first(where: { $0.spec.backups?.store == name && !$0.spec.deleting })?.metadata.name {
+            throw CoveyError(
+                .conflict, "the schedule of service \(user) uses backup store \(name)",
+                remedy: "remove it first: covey backup schedule \(user) --off",
+                resource: ResourceReference("backup store", name))
+        }
+        // No VM follows these schedules.
+        for volume in try await Volumes(core).list(tenant).items where volume.status.backups?.schedule.store == name {
+            try await Volumes(core).updateStatus(volume.metadata.id) { $0.backups = nil }
+        }
         try await table.remove(id) { _, draft in
             draft.delete(KeySpace.backupCredentials(id))
             try table.add(Request(id: requestID, digest: digest), target: id, tenant: "\(tenant)", to: &draft)

@@ -142,9 +142,10 @@ struct Draft {
         operations.append(.put(key, value))
     }
 
-    /// Writes a key that must stand as it was read.
+    /// Writes a key that must stand as it was read, in place of an earlier write of it.
     mutating func replace(_ entry: StoreEntry, _ value: [UInt8]) {
         expect(entry)
+        operations.removeAll { if case .put(entry.key, _, _) = $0 { true } else { false } }
         operations.append(.put(entry.key, value))
     }
 

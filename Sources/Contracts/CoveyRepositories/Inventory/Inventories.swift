@@ -16,11 +16,17 @@ package struct Inventories: Sendable {
         package var isRepeatable = false
         /// Whether it is an image that is part of Covey.
         package var isBuiltIn = false
-        /// The other nodes that have this image or kernel.
+        /// Whether it is the replica of a volume, and not of a VM.
+        package var isOfVolume = false
+        /// For a volume with an outdated replica, the instant that this shows.
+        package var replicatedAt: Timestamp?
+        /// The other nodes that have this image or kernel, or the replica of this volume.
         package var otherHolders: [NodeID] = []
 
         /// Such as `volume data`.
-        package var text: String { kind == .replica ? "the replica of vm \(name)" : "\(kind.rawValue) \(name)" }
+        package var text: String {
+            kind == .replica ? "the replica of \(isOfVolume ? "volume" : "vm") \(name)" : "\(kind.rawValue) \(name)"
+        }
 
         fileprivate init<Subject>(_ kind: DataKind, _ metadata: Metadata<Subject>) {
             (self.kind, id, name, tenant) = (kind, "\(metadata.id)", metadata.name, metadata.tenant)
@@ -51,8 +57,15 @@ package struct Inventories: Sendable {
             item.isDeleting = isDeleting
             items.append(item)
         }
-        for volume in try await Volumes(core).list().items where volume.status.node == node {
-            add(.volume, volume.metadata, isDeleting: volume.spec.deleting)
+        let volumes = try await Volumes(core).list().items
+        for volume in volumes where volume.status.node == node {
+            var item = Content(.volume, volume.metadata)
+            item.isDeleting = volume.spec.deleting
+            if let replica = volume.replica, volume.status.state == .ready, !item.isDeleting {
+                item.otherHolders = [replica.node]
+                item.replicatedAt = replica.outdated ? replica.takenAt : nil
+            }
+            items.append(item)
         }
         for snapshot in try await Snapshots(core).list().items where snapshot.status.node == node {
             add(.snapshot, snapshot.metadata, isDeleting: snapshot.spec.deleting)
@@ -60,6 +73,12 @@ package struct Inventories: Sendable {
         items += try await artifacts(of: node)
         for machine in try await Machines(core).list().items where machine.status.replica?.node == node {
             add(.replica, machine.metadata, isDeleting: machine.spec.deleting)
+        }
+        for volume in volumes where volume.replica?.node == node {
+            var item = Content(.replica, volume.metadata)
+            item.isDeleting = volume.spec.deleting
+            item.isOfVolume = true
+            items.append(item)
         }
         return (items, bound.setAside)
     }

@@ -31,12 +31,31 @@ struct PendingDeletions {
                 return ["its schedule no longer deletes it"]
             }
         }
+        try await distrustProtection()
         // A VM whose start fails is deleted for as long as its creation is unfinished. A backup would be made twice.
         for operation in try await repositories.operations.list().items
         where [.createMachine, .cloneMachine, .backUpMachine].contains(operation.spec.kind)
             && !operation.status.state.isFinal
         {
             try await repositories.operations.updateStatus(operation.metadata.id) { $0.state = .cancelled }
+        }
+    }
+
+    /// The schedules that later VMs get must keep the existing backups too, and a volume may have changed since its replica.
+    private func distrustProtection() async throws {
+        let now = core.now()
+        for volume in try await repositories.volumes.list().items
+        where volume.status.backups != nil || volume.status.replication != nil {
+            try await repositories.volumes.updateStatus(volume.metadata.id) { status in
+                status.backups?.schedule.retainsBefore = now
+                status.replication?.replica?.outdated = true
+            }
+        }
+        for service in try await repositories.services.list().items where service.spec.backups != nil {
+            try await change(service.metadata.id) { loaded in
+                loaded.record.spec.backups?.retainsBefore = now
+                return ["its schedule no longer deletes the existing backups"]
+            }
         }
     }
 

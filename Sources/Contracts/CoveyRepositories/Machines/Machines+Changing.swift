@@ -90,6 +90,7 @@ extension Machines {
             loaded.record.generation += 1
             var draft = Draft()
             try await Volumes(core).change(before.spec.volumes, &loaded, &draft)
+            try await Volumes(core).passProtection(from: before, &loaded, &draft)
             try await changeNetworks(from: before.spec, &loaded, &draft)
             if dryRun { return Changed(before: before, machine: loaded.resource) }
             let value = try VirtualMachine.specFormat.encode(loaded.record, over: loaded.specEntry.value)

@@ -55,6 +55,7 @@ extension Machines {
         for mount in machine.spec.volumes {
             try await Volumes(core).give(mount, to: metadata.id, machine.spec, name: metadata.name, node: node, &draft)
         }
+        machine = try await Volumes(core).passProtection(from: nil, to: machine, &draft) ?? machine
         try await Addresses(core).change([], to: &machine.spec.networks, of: metadata, &draft)
         try await ClusterPortClaims(core: core).change([], for: machine, &draft)
         machine.status.show(machine.spec)

@@ -233,6 +233,7 @@ package struct Machines: ResourceRepository {
         try await table.tell([deleted], loaded, &draft)
         try await TaskAttempts(core: core).end(of: loaded.resource, with: result, &draft)
         try await Volumes(core).takeAll(loaded.record.spec.volumes, from: id, &draft)
+        try await Volumes(core).passProtection(from: loaded.resource, to: nil, &draft)
         let (addresses, networks) = (Addresses(core), loaded.record.spec.networks)
         for network in networks { try await addresses.release(network, of: id, &draft) }
         try await addresses.clean(networks, &draft)

@@ -64,8 +64,11 @@ package struct NodeRemoval: Sendable {
         for run in try await repositories.runs.list(id).items {
             try await repositories.runs.finish(id, run.machine, generation: run.generation)
         }
-        let items = try await contents().items
-        for item in items { try await release(item) }
+        // The VMs first, since they leave their replicas to their volumes.
+        let machines = try await contents().items.filter { $0.kind == .vm }
+        for item in machines { try await release(item) }
+        let rest = try await contents().items.filter { $0.kind != .vm }
+        for item in rest { try await release(item) }
         try await disownFailedArtifacts()
         try await repositories.inventories.publish(artifacts: [], of: id)
         for transfer in try await repositories.transfers.list().items
@@ -92,13 +95,14 @@ package struct NodeRemoval: Sendable {
             for key in keys + own { draft.delete(key) }
             return try await core.store.transact(draft.transaction).succeeded ? () : nil
         }
-        return losses(among: items)
+        return losses(among: machines + rest)
     }
 
     private func losses(among items: [Inventories.Content]) -> [String] {
-        items.filter { isLastCopy($0) && !$0.isDeleting }.map { item in
-            item.text + (item.tenant == "\(Tenant.standard)" ? "" : " of tenant \(item.tenant)")
-                + (item.isRepeatable ? " (it is fetched from its source again)" : "")
+        items.filter { !$0.isDeleting }.compactMap { item -> String? in
+            let text = item.text + (item.tenant == "\(Tenant.standard)" ? "" : " of tenant \(item.tenant)")
+            if isLastCopy(item) { return text + (item.isRepeatable ? " (it is fetched from its source again)" : "") }
+            return item.replicatedAt.map { "writes to \(text) since its replica of \($0)" }
         }
     }
 
@@ -112,6 +116,8 @@ package struct NodeRemoval: Sendable {
         for index in items.indices {
             let ready = items[index].otherHolders.filter(present.contains)
             if !isLost || !ready.isEmpty { items[index].otherHolders = ready }
+            // A replica stands in for a volume only if that is lost.
+            if !isLost, items[index].kind == .volume { items[index].otherHolders = [] }
         }
         return (items, unreadable)
     }
@@ -124,6 +130,8 @@ package struct NodeRemoval: Sendable {
         guard isGivenUp(item) || !isLastCopy(item) else { return }
         switch item.kind {
         case .vm: if let id = MachineID(item.id) { try await repositories.machines.remove(id) }
+        case .volume where !isLastCopy(item):
+            if let id = VolumeID(item.id) { try await repositories.volumes.failOver(id) }
         case .volume: if let id = VolumeID(item.id) { try await repositories.volumes.remove(id) }
         case .snapshot: if let id = SnapshotID(item.id) { try await repositories.snapshots.remove(id) }
         case .image where item.isDeleting: if let id = ImageID(item.id) { try await repositories.images.remove(id) }
@@ -136,6 +144,13 @@ package struct NodeRemoval: Sendable {
             try await repositories.inventories.assign(
                 item.kind, item.id, to: item.otherHolders.first,
                 loss: isKnown && isLastCopy(item) && !item.isRepeatable ? .dataMissing(item.kind, item.name) : nil)
+        case .replica where item.isOfVolume:
+            guard let volume = VolumeID(item.id) else { return }
+            _ = try await ifFound {
+                try await repositories.volumes.updateStatus(volume) { [id] status in
+                    if status.replication?.replica?.node == id { status.replication?.replica = nil }
+                }
+            }
         case .replica:
             guard let machine = MachineID(item.id) else { return }
             _ = try await ifFound {

@@ -46,6 +46,11 @@ package struct Nodes: Sendable {
         if try await isCluster() { try feature.require(on: try await list().items) }
     }
 
+    /// Whether every node has a feature.
+    package func allHave(_ feature: ClusterFeature) async throws -> Bool {
+        try await list().items.allSatisfy { $0.status.features.contains(feature.rawValue) }
+    }
+
     /// Makes the nodes a cluster, and raises the store's format so that older daemons refuse it; idempotent.
     package func formCluster(id: String) async throws {
         let format = try StoreFormat.format.encode(

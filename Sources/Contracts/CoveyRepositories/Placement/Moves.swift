@@ -50,15 +50,17 @@ package struct Moves: Sendable {
             let (spec, status) = (machine.spec, machine.status)
             // A task's command starts only in a VMM that the guard covers, and after a write that the node can no longer make.
             if spec.task != nil { return true }
-            guard spec.isHighlyAvailable, !spec.deleting else { return false }
-            if isConfirmed { return true }
+            guard spec.isHighlyAvailable else { return false }
+            if isConfirmed { return !spec.deleting }
             let isWanted =
                 running.contains(machine.metadata.id) || spec.hold != nil || spec.startRequest > status.observedStart
+            // Its successor waits for its volumes.
+            let isReplaced = spec.service?.departure != nil && machine.replica != nil && !spec.writableVolumes.isEmpty
             // Before `starting` no guest runs, and getting there takes a write that the node can no longer make.
             let diesInTime =
-                status.phase.holdsNothing || [.scheduled, .preparing].contains(status.phase)
+                status.phase.holdsNothing || [.scheduled, .preparing, .deleting].contains(status.phase)
                 || status.conditions.contains { $0.type == .fenced && $0.state == .yes }
-            return spec.wanted != .stopped && isWanted && diesInTime
+            return (isReplaced || !spec.deleting && spec.wanted != .stopped && isWanted) && diesInTime
         }
     }
 
@@ -117,7 +119,10 @@ package struct Moves: Sendable {
         let replica = machine.replica
         (status.phase, status.pid, status.suspended, status.forking) = (.pending, nil, nil, nil)
         status.conditions = []
-        if replica == nil { (status.hasFiles, status.needsIdentity) = (nil, false) }
+        if replica?.inherited != false {
+            status.hasFiles = nil
+            status.needsIdentity = false
+        }
         if let request = machine.pendingMigration {
             status.migrated = MigrationOutcome(request, error: CoveyError(.failure, "the VM's node was lost"))
         }
@@ -210,6 +215,7 @@ package struct Moves: Sendable {
             status.conditions.clear(.fenced)
         }
         status.move = MachineMove(of: loaded.resource, at: core.now(), hasCopy: hasCopy, run: incoming?.generation)
+        status.move?.lacksRootDisk = cause != .migration && loaded.resource.replica?.inherited == true
         try await table.replace(loaded, status: status, &draft)
         return (try await nodes.name(of: source), name)
     }

@@ -39,14 +39,15 @@ extension Placements {
         }
     }
 
-    /// Returns a VM to the queue. False if its node has begun to prepare it, or it is a copy of something on that node.
+    /// Returns a VM to the queue. False if its node has begun to prepare it, if it is a copy of something on that node,
+    /// or if it can fail over.
     package func unbind(_ machine: VirtualMachine) async throws -> Bool {
         guard let node = machine.status.node else { return false }
         return try await write(machine, on: node, "unbinding") { loaded, _, draft in
             var status = loaded.status
             let spec = loaded.record.spec
             guard status.phase == .pending, status.runGeneration == 0, spec.source == nil, spec.origin == nil,
-                spec.fork == nil
+                spec.fork == nil, loaded.resource.replica == nil
             else { return false }
             try await Machines(core).unbind(loaded, from: node, &draft)
             loaded.record.uidSlot = nil

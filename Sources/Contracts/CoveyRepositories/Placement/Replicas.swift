@@ -9,10 +9,7 @@ package struct Replicas: Sendable {
     private var transfers: Transfers { Transfers(core: core) }
 
     /// Whether every node can send and receive a replica.
-    package func canMove() async throws -> Bool {
-        let feature = ClusterFeature.replicaMoves.rawValue
-        return try await Nodes(core: core).list().items.allSatisfy { $0.status.features.contains(feature) }
-    }
+    package func canMove() async throws -> Bool { try await Nodes(core: core).allHave(.replicaMoves) }
 
     /// The VM's transfer, if it has one.
     package func transfer(of id: MachineID) async throws -> Transfer? { try await transfers.get("\(id)") }

@@ -173,8 +173,10 @@ package struct Snapshots: ResourceRepository {
 
     /// Marks a snapshot as to be deleted, with its operation, in one transaction; `node` stands in where no record says
     /// where it lies. Errors: ``ErrorCode/conflict`` while it is being taken.
+    ///
+    /// - Parameter isExpired: See ``SnapshotSpec/expired``.
     package func requestRemoval(
-        _ id: SnapshotID, node: NodeID, requestID: String
+        _ id: SnapshotID, node: NodeID, requestID: String, isExpired: Bool = false
     ) async throws -> (snapshot: Snapshot, operation: Operation) {
         let kind = OperationKind.deleteSnapshot
         let made = try await table.requestChange(
@@ -187,6 +189,7 @@ package struct Snapshots: ResourceRepository {
                     remedy: "wait until it is ready, or cancel it: covey operation cancel",
                     resource: ResourceReference("snapshot", loaded.record.name))
             }
+            if !loaded.record.spec.deleting { loaded.record.spec.expired = isExpired }
             loaded.record.spec.deleting = true
         }
         return (made.resource, made.operation)

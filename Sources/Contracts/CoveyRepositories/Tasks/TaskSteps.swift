@@ -74,7 +74,10 @@ struct TaskSteps {
     private func abort(_ task: BatchTask) async throws {
         if let machine = task.status.openAttempt?.machine {
             _ = try await ifFound {
-                try await Machines(core).updateSpec(machine) { ($0.wanted, $0.deleting) = (.stopped, true) }
+                try await Machines(core).updateSpec(machine) { spec in
+                    spec.wanted = .stopped
+                    spec.markDeleted(because: .requested)
+                }
             }
         }
         for child in try await table.load(indexed: core.store.list(TaskKeys.children(of: id)).entries).found

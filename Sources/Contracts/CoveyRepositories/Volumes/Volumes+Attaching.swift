@@ -21,7 +21,8 @@ extension Volumes {
         wanted.volumeID = id
         return try await core.settle("attaching volume \(id)") {
             var loaded = try await machines.load(machine)
-            try loaded.resource.checkIsNoReplica()
+            let before = loaded.resource
+            try before.checkIsNoReplica()
             let name = loaded.record.name
             loaded.record.spec.unclaimedVolumes.removeAll { $0.volumeID == id || $0.path == wanted.path }
             let isNew = try loaded.record.spec.attach(wanted, to: name, limit: Volumes.limit)
@@ -34,6 +35,7 @@ extension Volumes {
             var draft = Draft()
             let volume = try await give(
                 wanted, to: machine, loaded.record.spec, name: name, node: loaded.record.node, &draft)
+            try await passProtection(from: before, &loaded, &draft)
             try machines.change(&loaded, &draft)
             let told = Happening(
                 .volumeAttached, "volume \(volume.metadata.name) at \(wanted.path)", detail: id.description)
@@ -75,7 +77,9 @@ extension Volumes {
                 loaded.record.spec.leave(id)
                 try machines.change(&loaded, &draft)
             } else {
+                let before = loaded.resource
                 loaded.record.spec.volumes.removeAll { $0.volumeID == id }
+                try await passProtection(from: before, &loaded, &draft)
                 try machines.change(&loaded, &draft)
                 volume = try take(present, from: machine, &draft)
                 let told = Happening(.volumeDetached, "volume \(volumeName)", detail: id.description)

@@ -52,7 +52,9 @@ extension Volumes {
             if let slot = status.slot(of: id) { status.shape?.setSlot(slot, to: nil) }
             status.volumes.removeAll { $0 == id }
             var draft = Draft()
+            let before = loaded.resource
             loaded.record.spec.volumes.removeAll { $0.volumeID == id }
+            try await passProtection(from: before, to: loaded.resource, &draft)
             try machines.change(&loaded, &draft)
             draft.replace(
                 loaded.statusEntry, try VirtualMachine.statusFormat.encode(status, over: loaded.statusEntry.value))

@@ -8,6 +8,7 @@ extension StackApplication {
         let created = try await MissingKernel(request: template, quiet: quiet).importing(client) {
             try await client.services.create(resource.name, resource.serviceSettings, template: template)
         }
+        try await setSchedule(of: resource)
         try await finish(created)
     }
 
@@ -15,7 +16,7 @@ extension StackApplication {
     func changeService(_ step: StackStep, dryRun: Bool) async throws {
         let resource = step.resource
         let settings = StackField.serviceSettings.map(\.name)
-        let replaces = step.differences.contains { !settings.contains($0.field) }
+        let replaces = step.otherDifferences.contains { !settings.contains($0.field) }
         // A new template may need an image, a network or a volume that a dry run does not create.
         if dryRun, replaces { return }
         var change = ServiceChange()

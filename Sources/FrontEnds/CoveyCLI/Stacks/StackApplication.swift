@@ -37,8 +37,15 @@ struct StackApplication: Sendable {
         do {
             switch step.action {
             case .keep: return []
-            case .change: return try await change(step, dryRun: dryRun).filter { $0.applies == .nextStart }
+            case .change:
+                let hasNewSchedule = step.otherDifferences.count < step.differences.count
+                let scheduled = step.resource.keepingProtection(of: step.there)
+                if hasNewSchedule { try await requireStore(of: scheduled) }
+                let changes = step.otherDifferences.isEmpty ? [] : try await change(step, dryRun: dryRun)
+                if hasNewSchedule, !dryRun { try await setSchedule(of: scheduled) }
+                return changes.filter { $0.applies == .nextStart }
             case .create, .replace, .remove:
+                if step.action != .remove { try await requireStore(of: step.resource) }
                 if dryRun {
                     if step.action != .remove { _ = try await step.resource.machineFiles() }
                     return []
@@ -70,6 +77,7 @@ struct StackApplication: Sendable {
             let kernel = MissingKernel(request: try await request(for: resource), quiet: quiet)
             let made = try await kernel.createMachine(client)
             try await CreateWait(goal: .ready, limit: nil, quiet: quiet).wait(client, made)
+            try await setSchedule(of: resource)
         }
     }
 

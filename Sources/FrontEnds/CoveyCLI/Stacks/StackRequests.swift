@@ -47,7 +47,7 @@ extension StackResource {
 
     func flag(_ field: String) -> Bool? { if case .flag(let flag)? = fields[field] { flag } else { nil } }
 
-    private func number(_ field: String) -> Int? {
+    func number(_ field: String) -> Int? {
         if case .number(let number)? = fields[field] { Int(number) } else { nil }
     }
 

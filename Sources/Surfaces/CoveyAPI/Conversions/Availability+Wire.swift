@@ -32,6 +32,7 @@ extension Covey_V1_ReplicaStatus {
         if let id = model.copy { copy = id }
         if let run = model.afterRun { afterRun = run }
         outdated = model.outdated
+        inherited = model.inherited
     }
 }
 
@@ -45,6 +46,7 @@ extension ReplicaStatus {
             transferred: ByteCount(message.transferredBytes), copy: message.hasCopy ? message.copy : nil,
             afterRun: message.hasAfterRun ? message.afterRun : nil)
         outdated = message.outdated
+        inherited = message.inherited
     }
 }
 

@@ -53,6 +53,9 @@ extension Covey_V1_Backup {
         takenAt = Google_Protobuf_Timestamp(model.takenAt)
         sizeBytes = model.size.bytes
         scheduled = model.scheduled
+        volumeIds = model.volumeIDs.map(\.description)
+        if let name = model.service { service = name }
+        if let place = model.position { position = place }
         guard let details = model.contents else { return }
         contents.image = details.image
         contents.kernel = details.kernel
@@ -77,6 +80,9 @@ extension Backup {
             id: try BackupID(wire: message.id, "id"), store: message.store, vm: message.vm,
             vmID: try MachineID(wire: message.vmID, "vm_id"), tenant: message.tenant,
             takenAt: try Timestamp(message.takenAt), size: ByteCount(message.sizeBytes), scheduled: message.scheduled)
+        volumeIDs = try message.volumeIds.converted { id throws(CoveyError) in try VolumeID(wire: id, "volume_ids") }
+        if message.hasService { service = message.service }
+        if message.hasPosition { position = message.position }
         guard message.hasContents else { return }
         let volumes = try message.contents.volumes.converted { volume throws(CoveyError) in
             BackupVolume(
@@ -114,6 +120,7 @@ extension Covey_V1_BackupSchedule {
         keep = Int64(model.keep)
         since = Google_Protobuf_Timestamp(model.since)
         if let instant = model.retainsBefore { retainsBefore = Google_Protobuf_Timestamp(instant) }
+        ofService = model.ofService
     }
 }
 
@@ -123,6 +130,7 @@ extension BackupSchedule {
             store: message.store, every: .milliseconds(try message.every.milliseconds("every")),
             keep: try Int(wire: message.keep, "keep"), since: try Timestamp(message.since))
         if message.hasRetainsBefore { retainsBefore = try Timestamp(message.retainsBefore) }
+        ofService = message.ofService
     }
 }
 

@@ -53,6 +53,7 @@ extension Covey_V1_MachineSpec {
         if let exec = model.commandExec { commandExec = exec }
         startRequest = model.startRequest
         deleting = model.deleting
+        if let reason = model.deletionReason { deletionReason = reason }
         if let description = model.description { description_p = description }
         protected = model.protected
         if let source = model.source { self.source = Covey_V1_MachineSource(source) }
@@ -124,7 +125,7 @@ extension MachineSpec {
         (forceStop, powersOff) = (message.forceStop, message.powersOff)
         if message.hasCommandExec { commandExec = message.commandExec }
         startRequest = message.startRequest
-        deleting = message.deleting
+        copyDeletion(isDeleting: message.deleting, reason: message.hasDeletionReason ? message.deletionReason : nil)
         if message.hasDescription_p { description = message.description_p }
         protected = message.protected
         if message.hasSource { source = try MachineSource(message.source) }

@@ -111,6 +111,8 @@ extension Covey_V1_Leak {
         if let value = model.tenant { tenant = value }
         if let value = model.modifiedAt { modifiedAt = Google_Protobuf_Timestamp(value) }
         if let value = model.size { sizeBytes = value.bytes }
+        if let value = model.expiresAt { expiresAt = Google_Protobuf_Timestamp(value) }
+        if let value = model.node { node = value }
     }
 }
 
@@ -121,6 +123,8 @@ extension Leak {
         if message.hasResource { resource = message.resource }
         if message.hasTenant { tenant = message.tenant }
         if message.hasModifiedAt { modifiedAt = try? Timestamp(message.modifiedAt) }
+        if message.hasExpiresAt { expiresAt = try? Timestamp(message.expiresAt) }
+        if message.hasNode { node = message.node }
         if message.hasSizeBytes { size = ByteCount(message.sizeBytes) }
     }
 }

@@ -14,6 +14,7 @@ extension Covey_V1_ReplicatedService {
         spec.latestVersion = Int64(model.spec.latestVersion)
         if let failure = model.spec.failure { spec.failure = failure }
         spec.deleting = model.spec.deleting
+        if let schedule = model.spec.backups { spec.backups = Covey_V1_BackupSchedule(schedule) }
         status = Covey_V1_ServiceStatus(model.status)
     }
 }
@@ -26,6 +27,7 @@ extension ReplicatedService {
         spec.latestVersion = Int(message.spec.latestVersion)
         if message.spec.hasFailure { spec.failure = message.spec.failure }
         spec.deleting = message.spec.deleting
+        if message.spec.hasBackups { spec.backups = try BackupSchedule(message.spec.backups) }
         self.init(metadata: try Metadata(message.metadata), spec: spec, status: ServiceStatus(message.status))
     }
 }

@@ -48,6 +48,7 @@ extension DiskUsage.Kind: WireEnumeration {
         case .kernels: .kernels
         case .volumes: .volumes
         case .machines: .machines
+        case .trash: .trash
         }
     }
 }

@@ -17,6 +17,8 @@ extension Covey_V1_Volume {
         if let size = model.status.size { status.sizeBytes = size.bytes }
         if let allocated = model.status.allocated { status.allocatedBytes = allocated.bytes }
         if let error = model.status.lastError { status.lastError = Covey_V1_Error(error) }
+        if let replication = model.status.replication { status.replication = Covey_V1_VolumeReplication(replication) }
+        if let backups = model.status.backups { status.backups = Covey_V1_VolumeBackups(backups) }
     }
 }
 
@@ -38,6 +40,8 @@ extension Volume {
         if message.status.hasSizeBytes { status.size = ByteCount(message.status.sizeBytes) }
         if message.status.hasAllocatedBytes { status.allocated = ByteCount(message.status.allocatedBytes) }
         if message.status.hasLastError { status.lastError = try CoveyError(message.status.lastError) }
+        if message.status.hasReplication { status.replication = try VolumeReplication(message.status.replication) }
+        if message.status.hasBackups { status.backups = try VolumeBackups(message.status.backups) }
         self.init(metadata: try Metadata(message.metadata), spec: spec, status: status)
     }
 }

@@ -87,6 +87,19 @@ package enum Covey_V1_Backups: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "ScheduleService" metadata.
+        package enum ScheduleService: Sendable {
+            /// Request type for "ScheduleService".
+            package typealias Input = Covey_V1_ScheduleBackupsRequest
+            /// Response type for "ScheduleService".
+            package typealias Output = Covey_V1_ReplicatedService
+            /// Descriptor for "ScheduleService".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Backups"),
+                method: "ScheduleService",
+                type: .unary
+            )
+        }
         /// Namespace for "List" metadata.
         package enum List: Sendable {
             /// Request type for "List".
@@ -159,6 +172,7 @@ package enum Covey_V1_Backups: Sendable {
             RemoveStore.descriptor,
             Create.descriptor,
             Schedule.descriptor,
+            ScheduleService.descriptor,
             List.descriptor,
             Get.descriptor,
             Restore.descriptor,
@@ -279,6 +293,24 @@ extension Covey_V1_Backups {
             request: GRPCCore.StreamingServerRequest<Covey_V1_ScheduleBackupsRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VirtualMachine>
+
+        /// Handle the "ScheduleService" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sets or removes the schedule of all VMs of a service.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_ScheduleBackupsRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_ReplicatedService` messages.
+        func scheduleService(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_ScheduleBackupsRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ReplicatedService>
 
         /// Handle the "List" method.
         ///
@@ -469,6 +501,24 @@ extension Covey_V1_Backups {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_VirtualMachine>
 
+        /// Handle the "ScheduleService" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sets or removes the schedule of all VMs of a service.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ScheduleBackupsRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_ReplicatedService` message.
+        func scheduleService(
+            request: GRPCCore.ServerRequest<Covey_V1_ScheduleBackupsRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_ReplicatedService>
+
         /// Handle the "List" method.
         ///
         /// > Source IDL Documentation:
@@ -656,6 +706,24 @@ extension Covey_V1_Backups {
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_VirtualMachine
 
+        /// Handle the "ScheduleService" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sets or removes the schedule of all VMs of a service.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_ScheduleBackupsRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_ReplicatedService` to respond with.
+        func scheduleService(
+            request: Covey_V1_ScheduleBackupsRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_ReplicatedService
+
         /// Handle the "List" method.
         ///
         /// > Source IDL Documentation:
@@ -810,6 +878,17 @@ extension Covey_V1_Backups.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Covey_V1_Backups.Method.ScheduleService.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ScheduleBackupsRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ReplicatedService>(),
+            handler: { request, context in
+                try await self.scheduleService(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Covey_V1_Backups.Method.List.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ListBackupsRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ListBackupsResponse>(),
@@ -919,6 +998,17 @@ extension Covey_V1_Backups.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VirtualMachine> {
         let response = try await self.schedule(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func scheduleService(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_ScheduleBackupsRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ReplicatedService> {
+        let response = try await self.scheduleService(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -1042,6 +1132,19 @@ extension Covey_V1_Backups.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_VirtualMachine> {
         return GRPCCore.ServerResponse<Covey_V1_VirtualMachine>(
             message: try await self.schedule(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func scheduleService(
+        request: GRPCCore.ServerRequest<Covey_V1_ScheduleBackupsRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_ReplicatedService> {
+        return GRPCCore.ServerResponse<Covey_V1_ReplicatedService>(
+            message: try await self.scheduleService(
                 request: request.message,
                 context: context
             ),
@@ -1245,6 +1348,29 @@ extension Covey_V1_Backups {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_VirtualMachine>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_VirtualMachine>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "ScheduleService" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sets or removes the schedule of all VMs of a service.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ScheduleBackupsRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ScheduleBackupsRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_ReplicatedService` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func scheduleService<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ScheduleBackupsRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ScheduleBackupsRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ReplicatedService>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ReplicatedService>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "List" method.
@@ -1542,6 +1668,40 @@ extension Covey_V1_Backups {
             try await self.client.unary(
                 request: request,
                 descriptor: Covey_V1_Backups.Method.Schedule.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "ScheduleService" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sets or removes the schedule of all VMs of a service.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ScheduleBackupsRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ScheduleBackupsRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_ReplicatedService` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func scheduleService<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ScheduleBackupsRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ScheduleBackupsRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ReplicatedService>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ReplicatedService>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Backups.Method.ScheduleService.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -1865,6 +2025,35 @@ extension Covey_V1_Backups.ClientProtocol {
         )
     }
 
+    /// Call the "ScheduleService" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Sets or removes the schedule of all VMs of a service.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_ScheduleBackupsRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func scheduleService<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_ScheduleBackupsRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ReplicatedService>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.scheduleService(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ScheduleBackupsRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ReplicatedService>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "List" method.
     ///
     /// > Source IDL Documentation:
@@ -2169,6 +2358,39 @@ extension Covey_V1_Backups.ClientProtocol {
             metadata: metadata
         )
         return try await self.schedule(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "ScheduleService" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Sets or removes the schedule of all VMs of a service.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func scheduleService<Result>(
+        _ message: Covey_V1_ScheduleBackupsRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ReplicatedService>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_ScheduleBackupsRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.scheduleService(
             request: request,
             options: options,
             onResponse: handleResponse

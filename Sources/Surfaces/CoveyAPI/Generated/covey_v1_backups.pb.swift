@@ -135,12 +135,37 @@ package nonisolated struct Covey_V1_Backup: Sendable {
   /// Clears the value of `contents`. Subsequent reads from it will return its default value.
   package mutating func clearContents() {self._contents = nil}
 
+  /// The volumes that the VM could write to.
+  package var volumeIds: [String] = []
+
+  /// The VM's service.
+  package var service: String {
+    get {_service ?? String()}
+    set {_service = newValue}
+  }
+  /// Returns true if `service` has been explicitly set.
+  package var hasService: Bool {self._service != nil}
+  /// Clears the value of `service`. Subsequent reads from it will return its default value.
+  package mutating func clearService() {self._service = nil}
+
+  /// The VM's place in its service or stack, which its successor takes.
+  package var position: String {
+    get {_position ?? String()}
+    set {_position = newValue}
+  }
+  /// Returns true if `position` has been explicitly set.
+  package var hasPosition: Bool {self._position != nil}
+  /// Clears the value of `position`. Subsequent reads from it will return its default value.
+  package mutating func clearPosition() {self._position = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _takenAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
   fileprivate var _contents: Covey_V1_BackupContents? = nil
+  fileprivate var _service: String? = nil
+  fileprivate var _position: String? = nil
 }
 
 package nonisolated struct Covey_V1_BackupContents: Sendable {
@@ -306,7 +331,7 @@ package nonisolated struct Covey_V1_ScheduleBackupsRequest: Sendable {
 
   package var requestID: String = String()
 
-  /// The VM.
+  /// The VM or the service.
   package var name: String = String()
 
   /// As in CreateBackupRequest.
@@ -342,7 +367,8 @@ package nonisolated struct Covey_V1_ListBackupsRequest: Sendable {
   /// Default: all of the tenant's stores.
   package var store: String = String()
 
-  /// Lists only the backups of the VM with this name or ID, which need not exist any more.
+  /// Lists only the backups of the VM or service with this name, or of the VM or volume with this ID.
+  /// It need not exist any more.
   package var vm: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -634,7 +660,7 @@ nonisolated extension Covey_V1_BackupStoreStatus: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Covey_V1_Backup: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Backup"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}store\0\u{1}vm\0\u{3}vm_id\0\u{1}tenant\0\u{3}taken_at\0\u{3}size_bytes\0\u{1}scheduled\0\u{1}contents\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}store\0\u{1}vm\0\u{3}vm_id\0\u{1}tenant\0\u{3}taken_at\0\u{3}size_bytes\0\u{1}scheduled\0\u{1}contents\0\u{3}volume_ids\0\u{1}service\0\u{1}position\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -651,6 +677,9 @@ nonisolated extension Covey_V1_Backup: SwiftProtobuf.Message, SwiftProtobuf._Mes
       case 7: try { try decoder.decodeSingularInt64Field(value: &self.sizeBytes) }()
       case 8: try { try decoder.decodeSingularBoolField(value: &self.scheduled) }()
       case 9: try { try decoder.decodeSingularMessageField(value: &self._contents) }()
+      case 10: try { try decoder.decodeRepeatedStringField(value: &self.volumeIds) }()
+      case 11: try { try decoder.decodeSingularStringField(value: &self._service) }()
+      case 12: try { try decoder.decodeSingularStringField(value: &self._position) }()
       default: break
       }
     }
@@ -688,6 +717,15 @@ nonisolated extension Covey_V1_Backup: SwiftProtobuf.Message, SwiftProtobuf._Mes
     try { if let v = self._contents {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
     } }()
+    if !self.volumeIds.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.volumeIds, fieldNumber: 10)
+    }
+    try { if let v = self._service {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 11)
+    } }()
+    try { if let v = self._position {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 12)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -701,6 +739,9 @@ nonisolated extension Covey_V1_Backup: SwiftProtobuf.Message, SwiftProtobuf._Mes
     if lhs.sizeBytes != rhs.sizeBytes {return false}
     if lhs.scheduled != rhs.scheduled {return false}
     if lhs._contents != rhs._contents {return false}
+    if lhs.volumeIds != rhs.volumeIds {return false}
+    if lhs._service != rhs._service {return false}
+    if lhs._position != rhs._position {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -61,6 +61,19 @@ package enum Covey_V1_Monitoring: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "ListTrash" metadata.
+        package enum ListTrash: Sendable {
+            /// Request type for "ListTrash".
+            package typealias Input = Covey_V1_ListTrashRequest
+            /// Response type for "ListTrash".
+            package typealias Output = Covey_V1_LeaksResponse
+            /// Descriptor for "ListTrash".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Monitoring"),
+                method: "ListTrash",
+                type: .unary
+            )
+        }
         /// Namespace for "PurgeLeak" metadata.
         package enum PurgeLeak: Sendable {
             /// Request type for "PurgeLeak".
@@ -144,6 +157,7 @@ package enum Covey_V1_Monitoring: Sendable {
             Version.descriptor,
             NodeFacts.descriptor,
             Leaks.descriptor,
+            ListTrash.descriptor,
             PurgeLeak.descriptor,
             RecoverLeak.descriptor,
             Usage.descriptor,
@@ -230,11 +244,29 @@ extension Covey_V1_Monitoring {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_LeaksResponse>
 
+        /// Handle the "ListTrash" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists a node's trash: quarantined data, and superseded data that expires.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_ListTrashRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_LeaksResponse` messages.
+        func listTrash(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_ListTrashRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_LeaksResponse>
+
         /// Handle the "PurgeLeak" method.
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes a quarantined resource.
+        /// > Removes a quarantined resource, or an entry of the trash.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_PurgeLeakRequest` messages.
@@ -252,7 +284,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Turns quarantined data into a stopped VM, a volume, a snapshot, an image or a kernel.
+        /// > Turns an entry of the trash into a stopped VM, a volume, a snapshot, an image or a kernel.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_RecoverLeakRequest` messages.
@@ -401,11 +433,29 @@ extension Covey_V1_Monitoring {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_LeaksResponse>
 
+        /// Handle the "ListTrash" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists a node's trash: quarantined data, and superseded data that expires.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ListTrashRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_LeaksResponse` message.
+        func listTrash(
+            request: GRPCCore.ServerRequest<Covey_V1_ListTrashRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_LeaksResponse>
+
         /// Handle the "PurgeLeak" method.
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes a quarantined resource.
+        /// > Removes a quarantined resource, or an entry of the trash.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PurgeLeakRequest` message.
@@ -423,7 +473,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Turns quarantined data into a stopped VM, a volume, a snapshot, an image or a kernel.
+        /// > Turns an entry of the trash into a stopped VM, a volume, a snapshot, an image or a kernel.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RecoverLeakRequest` message.
@@ -570,11 +620,29 @@ extension Covey_V1_Monitoring {
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_LeaksResponse
 
+        /// Handle the "ListTrash" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists a node's trash: quarantined data, and superseded data that expires.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_ListTrashRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_LeaksResponse` to respond with.
+        func listTrash(
+            request: Covey_V1_ListTrashRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_LeaksResponse
+
         /// Handle the "PurgeLeak" method.
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes a quarantined resource.
+        /// > Removes a quarantined resource, or an entry of the trash.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_PurgeLeakRequest` message.
@@ -592,7 +660,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Turns quarantined data into a stopped VM, a volume, a snapshot, an image or a kernel.
+        /// > Turns an entry of the trash into a stopped VM, a volume, a snapshot, an image or a kernel.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_RecoverLeakRequest` message.
@@ -718,6 +786,17 @@ extension Covey_V1_Monitoring.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Covey_V1_Monitoring.Method.ListTrash.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ListTrashRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_LeaksResponse>(),
+            handler: { request, context in
+                try await self.listTrash(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Covey_V1_Monitoring.Method.PurgeLeak.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_PurgeLeakRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_PurgeLeakResponse>(),
@@ -816,6 +895,17 @@ extension Covey_V1_Monitoring.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_LeaksResponse> {
         let response = try await self.leaks(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func listTrash(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_ListTrashRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_LeaksResponse> {
+        let response = try await self.listTrash(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -924,6 +1014,19 @@ extension Covey_V1_Monitoring.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_LeaksResponse> {
         return GRPCCore.ServerResponse<Covey_V1_LeaksResponse>(
             message: try await self.leaks(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func listTrash(
+        request: GRPCCore.ServerRequest<Covey_V1_ListTrashRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_LeaksResponse> {
+        return GRPCCore.ServerResponse<Covey_V1_LeaksResponse>(
+            message: try await self.listTrash(
                 request: request.message,
                 context: context
             ),
@@ -1088,11 +1191,34 @@ extension Covey_V1_Monitoring {
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_LeaksResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
+        /// Call the "ListTrash" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists a node's trash: quarantined data, and superseded data that expires.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ListTrashRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ListTrashRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_LeaksResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func listTrash<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ListTrashRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ListTrashRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_LeaksResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_LeaksResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
         /// Call the "PurgeLeak" method.
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes a quarantined resource.
+        /// > Removes a quarantined resource, or an entry of the trash.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PurgeLeakRequest` message.
@@ -1115,7 +1241,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Turns quarantined data into a stopped VM, a volume, a snapshot, an image or a kernel.
+        /// > Turns an entry of the trash into a stopped VM, a volume, a snapshot, an image or a kernel.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RecoverLeakRequest` message.
@@ -1345,11 +1471,45 @@ extension Covey_V1_Monitoring {
             )
         }
 
+        /// Call the "ListTrash" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists a node's trash: quarantined data, and superseded data that expires.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ListTrashRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ListTrashRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_LeaksResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func listTrash<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ListTrashRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ListTrashRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_LeaksResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_LeaksResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Monitoring.Method.ListTrash.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "PurgeLeak" method.
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes a quarantined resource.
+        /// > Removes a quarantined resource, or an entry of the trash.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PurgeLeakRequest` message.
@@ -1383,7 +1543,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Turns quarantined data into a stopped VM, a volume, a snapshot, an image or a kernel.
+        /// > Turns an entry of the trash into a stopped VM, a volume, a snapshot, an image or a kernel.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RecoverLeakRequest` message.
@@ -1641,11 +1801,40 @@ extension Covey_V1_Monitoring.ClientProtocol {
         )
     }
 
+    /// Call the "ListTrash" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists a node's trash: quarantined data, and superseded data that expires.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_ListTrashRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func listTrash<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_ListTrashRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_LeaksResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.listTrash(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ListTrashRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_LeaksResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "PurgeLeak" method.
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Removes a quarantined resource.
+    /// > Removes a quarantined resource, or an entry of the trash.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_PurgeLeakRequest` message.
@@ -1674,7 +1863,7 @@ extension Covey_V1_Monitoring.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Turns quarantined data into a stopped VM, a volume, a snapshot, an image or a kernel.
+    /// > Turns an entry of the trash into a stopped VM, a volume, a snapshot, an image or a kernel.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_RecoverLeakRequest` message.
@@ -1918,11 +2107,44 @@ extension Covey_V1_Monitoring.ClientProtocol {
         )
     }
 
+    /// Call the "ListTrash" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists a node's trash: quarantined data, and superseded data that expires.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func listTrash<Result>(
+        _ message: Covey_V1_ListTrashRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_LeaksResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_ListTrashRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.listTrash(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "PurgeLeak" method.
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Removes a quarantined resource.
+    /// > Removes a quarantined resource, or an entry of the trash.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1955,7 +2177,7 @@ extension Covey_V1_Monitoring.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Turns quarantined data into a stopped VM, a volume, a snapshot, an image or a kernel.
+    /// > Turns an entry of the trash into a stopped VM, a volume, a snapshot, an image or a kernel.
     ///
     /// - Parameters:
     ///   - message: request message to send.

@@ -125,6 +125,7 @@ package nonisolated enum Covey_V1_DiskUsageKind: SwiftProtobuf.Enum, Swift.CaseI
   case kernels // = 3
   case volumes // = 4
   case machines // = 5
+  case trash // = 6
   case UNRECOGNIZED(Int)
 
   package init() {
@@ -139,6 +140,7 @@ package nonisolated enum Covey_V1_DiskUsageKind: SwiftProtobuf.Enum, Swift.CaseI
     case 3: self = .kernels
     case 4: self = .volumes
     case 5: self = .machines
+    case 6: self = .trash
     default: self = .UNRECOGNIZED(rawValue)
     }
   }
@@ -151,6 +153,7 @@ package nonisolated enum Covey_V1_DiskUsageKind: SwiftProtobuf.Enum, Swift.CaseI
     case .kernels: return 3
     case .volumes: return 4
     case .machines: return 5
+    case .trash: return 6
     case .UNRECOGNIZED(let i): return i
     }
   }
@@ -163,6 +166,7 @@ package nonisolated enum Covey_V1_DiskUsageKind: SwiftProtobuf.Enum, Swift.CaseI
     .kernels,
     .volumes,
     .machines,
+    .trash,
   ]
 
 }
@@ -606,6 +610,19 @@ package nonisolated struct Covey_V1_LeaksRequest: Sendable {
   package init() {}
 }
 
+package nonisolated struct Covey_V1_ListTrashRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// By name or ID. Default: the called node.
+  package var node: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 /// A resource created by Covey that no record accounts for.
 package nonisolated struct Covey_V1_Leak: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -663,6 +680,26 @@ package nonisolated struct Covey_V1_Leak: Sendable {
   /// Clears the value of `sizeBytes`. Subsequent reads from it will return its default value.
   package mutating func clearSizeBytes() {self._sizeBytes = nil}
 
+  /// When the trash deletes it at the latest. Absent is never.
+  package var expiresAt: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_expiresAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_expiresAt = newValue}
+  }
+  /// Returns true if `expiresAt` has been explicitly set.
+  package var hasExpiresAt: Bool {self._expiresAt != nil}
+  /// Clears the value of `expiresAt`. Subsequent reads from it will return its default value.
+  package mutating func clearExpiresAt() {self._expiresAt = nil}
+
+  /// The name of the node that has it. Only ListTrash sets it.
+  package var node: String {
+    get {_node ?? String()}
+    set {_node = newValue}
+  }
+  /// Returns true if `node` has been explicitly set.
+  package var hasNode: Bool {self._node != nil}
+  /// Clears the value of `node`. Subsequent reads from it will return its default value.
+  package mutating func clearNode() {self._node = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -671,6 +708,8 @@ package nonisolated struct Covey_V1_Leak: Sendable {
   fileprivate var _tenant: String? = nil
   fileprivate var _modifiedAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
   fileprivate var _sizeBytes: Int64? = nil
+  fileprivate var _expiresAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+  fileprivate var _node: String? = nil
 }
 
 package nonisolated struct Covey_V1_LeaksResponse: Sendable {
@@ -693,6 +732,9 @@ package nonisolated struct Covey_V1_PurgeLeakRequest: Sendable {
   package var requestID: String = String()
 
   package var id: String = String()
+
+  /// As in ListTrashRequest.
+  package var node: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -736,6 +778,9 @@ package nonisolated struct Covey_V1_RecoverLeakRequest: Sendable {
   package var hasNewTenant: Bool {self._newTenant != nil}
   /// Clears the value of `newTenant`. Subsequent reads from it will return its default value.
   package mutating func clearNewTenant() {self._newTenant = nil}
+
+  /// As in ListTrashRequest.
+  package var node: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -806,9 +851,21 @@ package nonisolated struct Covey_V1_UsageResponse: Sendable {
 
   package var items: [Covey_V1_DiskUsage] = []
 
+  /// It is not among the items, whose kinds older clients must know.
+  package var trash: Covey_V1_DiskUsage {
+    get {_trash ?? Covey_V1_DiskUsage()}
+    set {_trash = newValue}
+  }
+  /// Returns true if `trash` has been explicitly set.
+  package var hasTrash: Bool {self._trash != nil}
+  /// Clears the value of `trash`. Subsequent reads from it will return its default value.
+  package mutating func clearTrash() {self._trash = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+
+  fileprivate var _trash: Covey_V1_DiskUsage? = nil
 }
 
 package nonisolated struct Covey_V1_ListNodesRequest: Sendable {
@@ -940,7 +997,7 @@ nonisolated extension Covey_V1_DiskStrategy: SwiftProtobuf._ProtoNameProviding {
 }
 
 nonisolated extension Covey_V1_DiskUsageKind: SwiftProtobuf._ProtoNameProviding {
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0DISK_USAGE_KIND_UNSPECIFIED\0\u{1}DISK_USAGE_KIND_IMAGES\0\u{1}DISK_USAGE_KIND_BLOBS\0\u{1}DISK_USAGE_KIND_KERNELS\0\u{1}DISK_USAGE_KIND_VOLUMES\0\u{1}DISK_USAGE_KIND_MACHINES\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0DISK_USAGE_KIND_UNSPECIFIED\0\u{1}DISK_USAGE_KIND_IMAGES\0\u{1}DISK_USAGE_KIND_BLOBS\0\u{1}DISK_USAGE_KIND_KERNELS\0\u{1}DISK_USAGE_KIND_VOLUMES\0\u{1}DISK_USAGE_KIND_MACHINES\0\u{1}DISK_USAGE_KIND_TRASH\0")
 }
 
 nonisolated extension Covey_V1_VersionRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
@@ -1582,9 +1639,39 @@ nonisolated extension Covey_V1_LeaksRequest: SwiftProtobuf.Message, SwiftProtobu
   }
 }
 
+nonisolated extension Covey_V1_ListTrashRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ListTrashRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}node\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.node) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.node.isEmpty {
+      try visitor.visitSingularStringField(value: self.node, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_ListTrashRequest, rhs: Covey_V1_ListTrashRequest) -> Bool {
+    if lhs.node != rhs.node {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
 nonisolated extension Covey_V1_Leak: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Leak"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}kind\0\u{1}name\0\u{1}reason\0\u{1}resource\0\u{1}tenant\0\u{3}modified_at\0\u{3}size_bytes\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}kind\0\u{1}name\0\u{1}reason\0\u{1}resource\0\u{1}tenant\0\u{3}modified_at\0\u{3}size_bytes\0\u{3}expires_at\0\u{1}node\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1600,6 +1687,8 @@ nonisolated extension Covey_V1_Leak: SwiftProtobuf.Message, SwiftProtobuf._Messa
       case 6: try { try decoder.decodeSingularStringField(value: &self._tenant) }()
       case 7: try { try decoder.decodeSingularMessageField(value: &self._modifiedAt) }()
       case 8: try { try decoder.decodeSingularInt64Field(value: &self._sizeBytes) }()
+      case 9: try { try decoder.decodeSingularMessageField(value: &self._expiresAt) }()
+      case 10: try { try decoder.decodeSingularStringField(value: &self._node) }()
       default: break
       }
     }
@@ -1634,6 +1723,12 @@ nonisolated extension Covey_V1_Leak: SwiftProtobuf.Message, SwiftProtobuf._Messa
     try { if let v = self._sizeBytes {
       try visitor.visitSingularInt64Field(value: v, fieldNumber: 8)
     } }()
+    try { if let v = self._expiresAt {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
+    } }()
+    try { if let v = self._node {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 10)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1646,6 +1741,8 @@ nonisolated extension Covey_V1_Leak: SwiftProtobuf.Message, SwiftProtobuf._Messa
     if lhs._tenant != rhs._tenant {return false}
     if lhs._modifiedAt != rhs._modifiedAt {return false}
     if lhs._sizeBytes != rhs._sizeBytes {return false}
+    if lhs._expiresAt != rhs._expiresAt {return false}
+    if lhs._node != rhs._node {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1683,7 +1780,7 @@ nonisolated extension Covey_V1_LeaksResponse: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Covey_V1_PurgeLeakRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".PurgeLeakRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}request_id\0\u{1}id\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}request_id\0\u{1}id\0\u{1}node\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1693,6 +1790,7 @@ nonisolated extension Covey_V1_PurgeLeakRequest: SwiftProtobuf.Message, SwiftPro
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
       case 2: try { try decoder.decodeSingularStringField(value: &self.id) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.node) }()
       default: break
       }
     }
@@ -1705,12 +1803,16 @@ nonisolated extension Covey_V1_PurgeLeakRequest: SwiftProtobuf.Message, SwiftPro
     if !self.id.isEmpty {
       try visitor.visitSingularStringField(value: self.id, fieldNumber: 2)
     }
+    if !self.node.isEmpty {
+      try visitor.visitSingularStringField(value: self.node, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_PurgeLeakRequest, rhs: Covey_V1_PurgeLeakRequest) -> Bool {
     if lhs.requestID != rhs.requestID {return false}
     if lhs.id != rhs.id {return false}
+    if lhs.node != rhs.node {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1737,7 +1839,7 @@ nonisolated extension Covey_V1_PurgeLeakResponse: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Covey_V1_RecoverLeakRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RecoverLeakRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{3}new_name\0\u{3}new_tenant\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{3}new_name\0\u{3}new_tenant\0\u{1}node\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1748,6 +1850,7 @@ nonisolated extension Covey_V1_RecoverLeakRequest: SwiftProtobuf.Message, SwiftP
       case 1: try { try decoder.decodeSingularStringField(value: &self.id) }()
       case 2: try { try decoder.decodeSingularStringField(value: &self._newName) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self._newTenant) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.node) }()
       default: break
       }
     }
@@ -1767,6 +1870,9 @@ nonisolated extension Covey_V1_RecoverLeakRequest: SwiftProtobuf.Message, SwiftP
     try { if let v = self._newTenant {
       try visitor.visitSingularStringField(value: v, fieldNumber: 3)
     } }()
+    if !self.node.isEmpty {
+      try visitor.visitSingularStringField(value: self.node, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1774,6 +1880,7 @@ nonisolated extension Covey_V1_RecoverLeakRequest: SwiftProtobuf.Message, SwiftP
     if lhs.id != rhs.id {return false}
     if lhs._newName != rhs._newName {return false}
     if lhs._newTenant != rhs._newTenant {return false}
+    if lhs.node != rhs.node {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1884,7 +1991,7 @@ nonisolated extension Covey_V1_DiskUsage: SwiftProtobuf.Message, SwiftProtobuf._
 
 nonisolated extension Covey_V1_UsageResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".UsageResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}items\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}items\0\u{1}trash\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1893,20 +2000,29 @@ nonisolated extension Covey_V1_UsageResponse: SwiftProtobuf.Message, SwiftProtob
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeRepeatedMessageField(value: &self.items) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._trash) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.items.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.items, fieldNumber: 1)
     }
+    try { if let v = self._trash {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_UsageResponse, rhs: Covey_V1_UsageResponse) -> Bool {
     if lhs.items != rhs.items {return false}
+    if lhs._trash != rhs._trash {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -302,6 +302,9 @@ package nonisolated struct Covey_V1_ReplicaStatus: Sendable {
   /// Whether the VM has been stopped, or its disks changed without a run, since it was taken.
   package var outdated: Bool = false
 
+  /// Whether it is what the volumes had before the VM's first run, and so has no root disk.
+  package var inherited: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -447,7 +450,7 @@ nonisolated extension Covey_V1_Placement: SwiftProtobuf.Message, SwiftProtobuf._
 
 nonisolated extension Covey_V1_ReplicaStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ReplicaStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}node\0\u{3}taken_at\0\u{1}volumes\0\u{3}transferred_bytes\0\u{1}copy\0\u{3}after_run\0\u{1}outdated\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}node\0\u{3}taken_at\0\u{1}volumes\0\u{3}transferred_bytes\0\u{1}copy\0\u{3}after_run\0\u{1}outdated\0\u{1}inherited\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -462,6 +465,7 @@ nonisolated extension Covey_V1_ReplicaStatus: SwiftProtobuf.Message, SwiftProtob
       case 5: try { try decoder.decodeSingularStringField(value: &self._copy) }()
       case 6: try { try decoder.decodeSingularInt64Field(value: &self._afterRun) }()
       case 7: try { try decoder.decodeSingularBoolField(value: &self.outdated) }()
+      case 8: try { try decoder.decodeSingularBoolField(value: &self.inherited) }()
       default: break
       }
     }
@@ -493,6 +497,9 @@ nonisolated extension Covey_V1_ReplicaStatus: SwiftProtobuf.Message, SwiftProtob
     if self.outdated != false {
       try visitor.visitSingularBoolField(value: self.outdated, fieldNumber: 7)
     }
+    if self.inherited != false {
+      try visitor.visitSingularBoolField(value: self.inherited, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -504,6 +511,7 @@ nonisolated extension Covey_V1_ReplicaStatus: SwiftProtobuf.Message, SwiftProtob
     if lhs._copy != rhs._copy {return false}
     if lhs._afterRun != rhs._afterRun {return false}
     if lhs.outdated != rhs.outdated {return false}
+    if lhs.inherited != rhs.inherited {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -61,63 +61,76 @@ package nonisolated struct Covey_V1_ReplicatedService: @unchecked Sendable {
   fileprivate var _storage = _StorageClass.defaultInstance
 }
 
-package nonisolated struct Covey_V1_ServiceSpec: Sendable {
+package nonisolated struct Covey_V1_ServiceSpec: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   package var settings: Covey_V1_ServiceSettings {
-    get {_settings ?? Covey_V1_ServiceSettings()}
-    set {_settings = newValue}
+    get {_storage._settings ?? Covey_V1_ServiceSettings()}
+    set {_uniqueStorage()._settings = newValue}
   }
   /// Returns true if `settings` has been explicitly set.
-  package var hasSettings: Bool {self._settings != nil}
+  package var hasSettings: Bool {_storage._settings != nil}
   /// Clears the value of `settings`. Subsequent reads from it will return its default value.
-  package mutating func clearSettings() {self._settings = nil}
+  package mutating func clearSettings() {_uniqueStorage()._settings = nil}
 
   /// What new replicas run.
   package var current: Covey_V1_ServiceVersion {
-    get {_current ?? Covey_V1_ServiceVersion()}
-    set {_current = newValue}
+    get {_storage._current ?? Covey_V1_ServiceVersion()}
+    set {_uniqueStorage()._current = newValue}
   }
   /// Returns true if `current` has been explicitly set.
-  package var hasCurrent: Bool {self._current != nil}
+  package var hasCurrent: Bool {_storage._current != nil}
   /// Clears the value of `current`. Subsequent reads from it will return its default value.
-  package mutating func clearCurrent() {self._current = nil}
+  package mutating func clearCurrent() {_uniqueStorage()._current = nil}
 
   /// What a rollback returns to.
   package var previous: Covey_V1_ServiceVersion {
-    get {_previous ?? Covey_V1_ServiceVersion()}
-    set {_previous = newValue}
+    get {_storage._previous ?? Covey_V1_ServiceVersion()}
+    set {_uniqueStorage()._previous = newValue}
   }
   /// Returns true if `previous` has been explicitly set.
-  package var hasPrevious: Bool {self._previous != nil}
+  package var hasPrevious: Bool {_storage._previous != nil}
   /// Clears the value of `previous`. Subsequent reads from it will return its default value.
-  package mutating func clearPrevious() {self._previous = nil}
+  package mutating func clearPrevious() {_uniqueStorage()._previous = nil}
 
   /// The highest number that a version has had.
-  package var latestVersion: Int64 = 0
+  package var latestVersion: Int64 {
+    get {_storage._latestVersion}
+    set {_uniqueStorage()._latestVersion = newValue}
+  }
 
   /// Why the last update was rolled back automatically.
   package var failure: String {
-    get {_failure ?? String()}
-    set {_failure = newValue}
+    get {_storage._failure ?? String()}
+    set {_uniqueStorage()._failure = newValue}
   }
   /// Returns true if `failure` has been explicitly set.
-  package var hasFailure: Bool {self._failure != nil}
+  package var hasFailure: Bool {_storage._failure != nil}
   /// Clears the value of `failure`. Subsequent reads from it will return its default value.
-  package mutating func clearFailure() {self._failure = nil}
+  package mutating func clearFailure() {_uniqueStorage()._failure = nil}
 
-  package var deleting: Bool = false
+  package var deleting: Bool {
+    get {_storage._deleting}
+    set {_uniqueStorage()._deleting = newValue}
+  }
+
+  /// The schedule of each of its VMs.
+  package var backups: Covey_V1_BackupSchedule {
+    get {_storage._backups ?? Covey_V1_BackupSchedule()}
+    set {_uniqueStorage()._backups = newValue}
+  }
+  /// Returns true if `backups` has been explicitly set.
+  package var hasBackups: Bool {_storage._backups != nil}
+  /// Clears the value of `backups`. Subsequent reads from it will return its default value.
+  package mutating func clearBackups() {_uniqueStorage()._backups = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _settings: Covey_V1_ServiceSettings? = nil
-  fileprivate var _current: Covey_V1_ServiceVersion? = nil
-  fileprivate var _previous: Covey_V1_ServiceVersion? = nil
-  fileprivate var _failure: String? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 /// An update keeps those that are unset.
@@ -583,58 +596,111 @@ nonisolated extension Covey_V1_ReplicatedService: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Covey_V1_ServiceSpec: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ServiceSpec"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}settings\0\u{1}current\0\u{1}previous\0\u{3}latest_version\0\u{1}failure\0\u{1}deleting\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}settings\0\u{1}current\0\u{1}previous\0\u{3}latest_version\0\u{1}failure\0\u{1}deleting\0\u{1}backups\0")
+
+  fileprivate class _StorageClass {
+    var _settings: Covey_V1_ServiceSettings? = nil
+    var _current: Covey_V1_ServiceVersion? = nil
+    var _previous: Covey_V1_ServiceVersion? = nil
+    var _latestVersion: Int64 = 0
+    var _failure: String? = nil
+    var _deleting: Bool = false
+    var _backups: Covey_V1_BackupSchedule? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _settings = source._settings
+      _current = source._current
+      _previous = source._previous
+      _latestVersion = source._latestVersion
+      _failure = source._failure
+      _deleting = source._deleting
+      _backups = source._backups
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._settings) }()
-      case 2: try { try decoder.decodeSingularMessageField(value: &self._current) }()
-      case 3: try { try decoder.decodeSingularMessageField(value: &self._previous) }()
-      case 4: try { try decoder.decodeSingularInt64Field(value: &self.latestVersion) }()
-      case 5: try { try decoder.decodeSingularStringField(value: &self._failure) }()
-      case 6: try { try decoder.decodeSingularBoolField(value: &self.deleting) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._settings) }()
+        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._current) }()
+        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._previous) }()
+        case 4: try { try decoder.decodeSingularInt64Field(value: &_storage._latestVersion) }()
+        case 5: try { try decoder.decodeSingularStringField(value: &_storage._failure) }()
+        case 6: try { try decoder.decodeSingularBoolField(value: &_storage._deleting) }()
+        case 7: try { try decoder.decodeSingularMessageField(value: &_storage._backups) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._settings {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    try { if let v = self._current {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-    } }()
-    try { if let v = self._previous {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-    } }()
-    if self.latestVersion != 0 {
-      try visitor.visitSingularInt64Field(value: self.latestVersion, fieldNumber: 4)
-    }
-    try { if let v = self._failure {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 5)
-    } }()
-    if self.deleting != false {
-      try visitor.visitSingularBoolField(value: self.deleting, fieldNumber: 6)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._settings {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      try { if let v = _storage._current {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+      } }()
+      try { if let v = _storage._previous {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+      } }()
+      if _storage._latestVersion != 0 {
+        try visitor.visitSingularInt64Field(value: _storage._latestVersion, fieldNumber: 4)
+      }
+      try { if let v = _storage._failure {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 5)
+      } }()
+      if _storage._deleting != false {
+        try visitor.visitSingularBoolField(value: _storage._deleting, fieldNumber: 6)
+      }
+      try { if let v = _storage._backups {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_ServiceSpec, rhs: Covey_V1_ServiceSpec) -> Bool {
-    if lhs._settings != rhs._settings {return false}
-    if lhs._current != rhs._current {return false}
-    if lhs._previous != rhs._previous {return false}
-    if lhs.latestVersion != rhs.latestVersion {return false}
-    if lhs._failure != rhs._failure {return false}
-    if lhs.deleting != rhs.deleting {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._settings != rhs_storage._settings {return false}
+        if _storage._current != rhs_storage._current {return false}
+        if _storage._previous != rhs_storage._previous {return false}
+        if _storage._latestVersion != rhs_storage._latestVersion {return false}
+        if _storage._failure != rhs_storage._failure {return false}
+        if _storage._deleting != rhs_storage._deleting {return false}
+        if _storage._backups != rhs_storage._backups {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

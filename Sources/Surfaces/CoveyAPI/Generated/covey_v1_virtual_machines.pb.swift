@@ -1394,6 +1394,16 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `service`. Subsequent reads from it will return its default value.
   package mutating func clearService() {_uniqueStorage()._service = nil}
 
+  /// Why it is being deleted: `requested`, `finished`, `expired`, `replaced` or `failed-creation`.
+  package var deletionReason: String {
+    get {_storage._deletionReason ?? String()}
+    set {_uniqueStorage()._deletionReason = newValue}
+  }
+  /// Returns true if `deletionReason` has been explicitly set.
+  package var hasDeletionReason: Bool {_storage._deletionReason != nil}
+  /// Clears the value of `deletionReason`. Subsequent reads from it will return its default value.
+  package mutating func clearDeletionReason() {_uniqueStorage()._deletionReason = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1489,6 +1499,9 @@ package nonisolated struct Covey_V1_BackupSchedule: Sendable {
   package var hasRetainsBefore: Bool {self._retainsBefore != nil}
   /// Clears the value of `retainsBefore`. Subsequent reads from it will return its default value.
   package mutating func clearRetainsBefore() {self._retainsBefore = nil}
+
+  /// Whether a service has it, and keeps the schedules of its VMs equal to it.
+  package var ofService: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -5346,7 +5359,7 @@ nonisolated extension Covey_V1_VirtualMachine: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineSpec"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{2}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0\u{2}c\u{1}nested\0\u{4}\u{14}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}unclaimed_ports\0\u{3}unclaimed_volumes\0\u{4}\u{5}on_expiry\0\u{2}\u{a}backups\0\u{4}\u{a}driver_selection\0\u{4}\u{a}pending_ttl\0\u{4}\u{a}next_kernel\0\u{1}service\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{2}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0\u{2}c\u{1}nested\0\u{4}\u{14}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}unclaimed_ports\0\u{3}unclaimed_volumes\0\u{4}\u{5}on_expiry\0\u{2}\u{a}backups\0\u{4}\u{a}driver_selection\0\u{4}\u{a}pending_ttl\0\u{4}\u{a}next_kernel\0\u{1}service\0\u{4}_\u{2}deletion_reason\0")
 
   fileprivate class _StorageClass {
     var _wanted: Covey_V1_WantedState = .unspecified
@@ -5414,6 +5427,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
     var _pendingTtl: Covey_V1_PendingTTL? = nil
     var _nextKernel: Covey_V1_KernelChoice? = nil
     var _service: Covey_V1_ServiceMembership? = nil
+    var _deletionReason: String? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -5489,6 +5503,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       _pendingTtl = source._pendingTtl
       _nextKernel = source._nextKernel
       _service = source._service
+      _deletionReason = source._deletionReason
     }
   }
 
@@ -5572,6 +5587,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         case 570: try { try decoder.decodeSingularMessageField(value: &_storage._pendingTtl) }()
         case 580: try { try decoder.decodeSingularMessageField(value: &_storage._nextKernel) }()
         case 581: try { try decoder.decodeSingularMessageField(value: &_storage._service) }()
+        case 740: try { try decoder.decodeSingularStringField(value: &_storage._deletionReason) }()
         default: break
         }
       }
@@ -5779,6 +5795,9 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       try { if let v = _storage._service {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 581)
       } }()
+      try { if let v = _storage._deletionReason {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 740)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -5853,6 +5872,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._pendingTtl != rhs_storage._pendingTtl {return false}
         if _storage._nextKernel != rhs_storage._nextKernel {return false}
         if _storage._service != rhs_storage._service {return false}
+        if _storage._deletionReason != rhs_storage._deletionReason {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -5948,7 +5968,7 @@ nonisolated extension Covey_V1_MachineOrigin: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Covey_V1_BackupSchedule: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".BackupSchedule"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}store\0\u{1}every\0\u{1}keep\0\u{1}since\0\u{3}retains_before\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}store\0\u{1}every\0\u{1}keep\0\u{1}since\0\u{3}retains_before\0\u{3}of_service\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -5961,6 +5981,7 @@ nonisolated extension Covey_V1_BackupSchedule: SwiftProtobuf.Message, SwiftProto
       case 3: try { try decoder.decodeSingularInt64Field(value: &self.keep) }()
       case 4: try { try decoder.decodeSingularMessageField(value: &self._since) }()
       case 5: try { try decoder.decodeSingularMessageField(value: &self._retainsBefore) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.ofService) }()
       default: break
       }
     }
@@ -5986,6 +6007,9 @@ nonisolated extension Covey_V1_BackupSchedule: SwiftProtobuf.Message, SwiftProto
     try { if let v = self._retainsBefore {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
     } }()
+    if self.ofService != false {
+      try visitor.visitSingularBoolField(value: self.ofService, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -5995,6 +6019,7 @@ nonisolated extension Covey_V1_BackupSchedule: SwiftProtobuf.Message, SwiftProto
     if lhs.keep != rhs.keep {return false}
     if lhs._since != rhs._since {return false}
     if lhs._retainsBefore != rhs._retainsBefore {return false}
+    if lhs.ofService != rhs.ofService {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

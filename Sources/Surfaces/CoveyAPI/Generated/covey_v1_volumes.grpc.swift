@@ -87,6 +87,19 @@ package enum Covey_V1_Volumes: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "Unprotect" metadata.
+        package enum Unprotect: Sendable {
+            /// Request type for "Unprotect".
+            package typealias Input = Covey_V1_UnprotectVolumeRequest
+            /// Response type for "Unprotect".
+            package typealias Output = Covey_V1_Volume
+            /// Descriptor for "Unprotect".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Volumes"),
+                method: "Unprotect",
+                type: .unary
+            )
+        }
         /// Namespace for "Snapshot" metadata.
         package enum Snapshot: Sendable {
             /// Request type for "Snapshot".
@@ -159,6 +172,7 @@ package enum Covey_V1_Volumes: Sendable {
             List.descriptor,
             Delete.descriptor,
             Resize.descriptor,
+            Unprotect.descriptor,
             Snapshot.descriptor,
             Attach.descriptor,
             Detach.descriptor,
@@ -279,6 +293,24 @@ extension Covey_V1_Volumes {
             request: GRPCCore.StreamingServerRequest<Covey_V1_ResizeVolumeRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VolumeMutation>
+
+        /// Handle the "Unprotect" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Ends the replication or the backup schedule that a volume has kept from an earlier VM.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_UnprotectVolumeRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_Volume` messages.
+        func unprotect(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_UnprotectVolumeRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Volume>
 
         /// Handle the "Snapshot" method.
         ///
@@ -469,6 +501,24 @@ extension Covey_V1_Volumes {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_VolumeMutation>
 
+        /// Handle the "Unprotect" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Ends the replication or the backup schedule that a volume has kept from an earlier VM.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_UnprotectVolumeRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_Volume` message.
+        func unprotect(
+            request: GRPCCore.ServerRequest<Covey_V1_UnprotectVolumeRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_Volume>
+
         /// Handle the "Snapshot" method.
         ///
         /// > Source IDL Documentation:
@@ -656,6 +706,24 @@ extension Covey_V1_Volumes {
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_VolumeMutation
 
+        /// Handle the "Unprotect" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Ends the replication or the backup schedule that a volume has kept from an earlier VM.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_UnprotectVolumeRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_Volume` to respond with.
+        func unprotect(
+            request: Covey_V1_UnprotectVolumeRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_Volume
+
         /// Handle the "Snapshot" method.
         ///
         /// > Source IDL Documentation:
@@ -809,6 +877,17 @@ extension Covey_V1_Volumes.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Covey_V1_Volumes.Method.Unprotect.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_UnprotectVolumeRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_Volume>(),
+            handler: { request, context in
+                try await self.unprotect(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Covey_V1_Volumes.Method.Snapshot.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_SnapshotVolumeRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_VolumeMutation>(),
@@ -918,6 +997,17 @@ extension Covey_V1_Volumes.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VolumeMutation> {
         let response = try await self.resize(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func unprotect(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_UnprotectVolumeRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Volume> {
+        let response = try await self.unprotect(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -1041,6 +1131,19 @@ extension Covey_V1_Volumes.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_VolumeMutation> {
         return GRPCCore.ServerResponse<Covey_V1_VolumeMutation>(
             message: try await self.resize(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func unprotect(
+        request: GRPCCore.ServerRequest<Covey_V1_UnprotectVolumeRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_Volume> {
+        return GRPCCore.ServerResponse<Covey_V1_Volume>(
+            message: try await self.unprotect(
                 request: request.message,
                 context: context
             ),
@@ -1240,6 +1343,29 @@ extension Covey_V1_Volumes {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_VolumeMutation>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_VolumeMutation>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Unprotect" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Ends the replication or the backup schedule that a volume has kept from an earlier VM.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_UnprotectVolumeRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_UnprotectVolumeRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_Volume` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func unprotect<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_UnprotectVolumeRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_UnprotectVolumeRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_Volume>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Volume>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Snapshot" method.
@@ -1537,6 +1663,40 @@ extension Covey_V1_Volumes {
             try await self.client.unary(
                 request: request,
                 descriptor: Covey_V1_Volumes.Method.Resize.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Unprotect" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Ends the replication or the backup schedule that a volume has kept from an earlier VM.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_UnprotectVolumeRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_UnprotectVolumeRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_Volume` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func unprotect<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_UnprotectVolumeRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_UnprotectVolumeRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_Volume>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Volume>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Volumes.Method.Unprotect.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -1862,6 +2022,35 @@ extension Covey_V1_Volumes.ClientProtocol {
         )
     }
 
+    /// Call the "Unprotect" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Ends the replication or the backup schedule that a volume has kept from an earlier VM.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_UnprotectVolumeRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func unprotect<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_UnprotectVolumeRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Volume>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.unprotect(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_UnprotectVolumeRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_Volume>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "Snapshot" method.
     ///
     /// > Source IDL Documentation:
@@ -2168,6 +2357,39 @@ extension Covey_V1_Volumes.ClientProtocol {
             metadata: metadata
         )
         return try await self.resize(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Unprotect" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Ends the replication or the backup schedule that a volume has kept from an earlier VM.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func unprotect<Result>(
+        _ message: Covey_V1_UnprotectVolumeRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Volume>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_UnprotectVolumeRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.unprotect(
             request: request,
             options: options,
             onResponse: handleResponse

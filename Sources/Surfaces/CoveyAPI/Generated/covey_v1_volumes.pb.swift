@@ -65,43 +65,45 @@ package nonisolated enum Covey_V1_VolumeFormat: SwiftProtobuf.Enum, Swift.CaseIt
 
 }
 
-package nonisolated struct Covey_V1_Volume: @unchecked Sendable {
+package nonisolated struct Covey_V1_Volume: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   package var metadata: Covey_V1_Metadata {
-    get {_storage._metadata ?? Covey_V1_Metadata()}
-    set {_uniqueStorage()._metadata = newValue}
+    get {_metadata ?? Covey_V1_Metadata()}
+    set {_metadata = newValue}
   }
   /// Returns true if `metadata` has been explicitly set.
-  package var hasMetadata: Bool {_storage._metadata != nil}
+  package var hasMetadata: Bool {self._metadata != nil}
   /// Clears the value of `metadata`. Subsequent reads from it will return its default value.
-  package mutating func clearMetadata() {_uniqueStorage()._metadata = nil}
+  package mutating func clearMetadata() {self._metadata = nil}
 
   package var spec: Covey_V1_VolumeSpec {
-    get {_storage._spec ?? Covey_V1_VolumeSpec()}
-    set {_uniqueStorage()._spec = newValue}
+    get {_spec ?? Covey_V1_VolumeSpec()}
+    set {_spec = newValue}
   }
   /// Returns true if `spec` has been explicitly set.
-  package var hasSpec: Bool {_storage._spec != nil}
+  package var hasSpec: Bool {self._spec != nil}
   /// Clears the value of `spec`. Subsequent reads from it will return its default value.
-  package mutating func clearSpec() {_uniqueStorage()._spec = nil}
+  package mutating func clearSpec() {self._spec = nil}
 
   package var status: Covey_V1_VolumeStatus {
-    get {_storage._status ?? Covey_V1_VolumeStatus()}
-    set {_uniqueStorage()._status = newValue}
+    get {_status ?? Covey_V1_VolumeStatus()}
+    set {_status = newValue}
   }
   /// Returns true if `status` has been explicitly set.
-  package var hasStatus: Bool {_storage._status != nil}
+  package var hasStatus: Bool {self._status != nil}
   /// Clears the value of `status`. Subsequent reads from it will return its default value.
-  package mutating func clearStatus() {_uniqueStorage()._status = nil}
+  package mutating func clearStatus() {self._status = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _storage = _StorageClass.defaultInstance
+  fileprivate var _metadata: Covey_V1_Metadata? = nil
+  fileprivate var _spec: Covey_V1_VolumeSpec? = nil
+  fileprivate var _status: Covey_V1_VolumeStatus? = nil
 }
 
 /// A VM that a volume is attached to.
@@ -177,88 +179,236 @@ package nonisolated struct Covey_V1_VolumeSpec: Sendable {
   fileprivate var _upload: String? = nil
 }
 
-package nonisolated struct Covey_V1_VolumeStatus: Sendable {
+package nonisolated struct Covey_V1_VolumeStatus: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  package var state: Covey_V1_ArtifactState = .unspecified
+  package var state: Covey_V1_ArtifactState {
+    get {_storage._state}
+    set {_uniqueStorage()._state = newValue}
+  }
 
   package var node: String {
-    get {_node ?? String()}
-    set {_node = newValue}
+    get {_storage._node ?? String()}
+    set {_uniqueStorage()._node = newValue}
   }
   /// Returns true if `node` has been explicitly set.
-  package var hasNode: Bool {self._node != nil}
+  package var hasNode: Bool {_storage._node != nil}
   /// Clears the value of `node`. Subsequent reads from it will return its default value.
-  package mutating func clearNode() {self._node = nil}
+  package mutating func clearNode() {_uniqueStorage()._node = nil}
 
   package var sizeBytes: Int64 {
-    get {_sizeBytes ?? 0}
-    set {_sizeBytes = newValue}
+    get {_storage._sizeBytes ?? 0}
+    set {_uniqueStorage()._sizeBytes = newValue}
   }
   /// Returns true if `sizeBytes` has been explicitly set.
-  package var hasSizeBytes: Bool {self._sizeBytes != nil}
+  package var hasSizeBytes: Bool {_storage._sizeBytes != nil}
   /// Clears the value of `sizeBytes`. Subsequent reads from it will return its default value.
-  package mutating func clearSizeBytes() {self._sizeBytes = nil}
+  package mutating func clearSizeBytes() {_uniqueStorage()._sizeBytes = nil}
 
   package var allocatedBytes: Int64 {
-    get {_allocatedBytes ?? 0}
-    set {_allocatedBytes = newValue}
+    get {_storage._allocatedBytes ?? 0}
+    set {_uniqueStorage()._allocatedBytes = newValue}
   }
   /// Returns true if `allocatedBytes` has been explicitly set.
-  package var hasAllocatedBytes: Bool {self._allocatedBytes != nil}
+  package var hasAllocatedBytes: Bool {_storage._allocatedBytes != nil}
   /// Clears the value of `allocatedBytes`. Subsequent reads from it will return its default value.
-  package mutating func clearAllocatedBytes() {self._allocatedBytes = nil}
+  package mutating func clearAllocatedBytes() {_uniqueStorage()._allocatedBytes = nil}
 
   package var lastError: Covey_V1_Error {
-    get {_lastError ?? Covey_V1_Error()}
-    set {_lastError = newValue}
+    get {_storage._lastError ?? Covey_V1_Error()}
+    set {_uniqueStorage()._lastError = newValue}
   }
   /// Returns true if `lastError` has been explicitly set.
-  package var hasLastError: Bool {self._lastError != nil}
+  package var hasLastError: Bool {_storage._lastError != nil}
   /// Clears the value of `lastError`. Subsequent reads from it will return its default value.
-  package mutating func clearLastError() {self._lastError = nil}
+  package mutating func clearLastError() {_uniqueStorage()._lastError = nil}
+
+  /// Set from when a replicated VM gives it up until another has a replica of its own.
+  package var replication: Covey_V1_VolumeReplication {
+    get {_storage._replication ?? Covey_V1_VolumeReplication()}
+    set {_uniqueStorage()._replication = newValue}
+  }
+  /// Returns true if `replication` has been explicitly set.
+  package var hasReplication: Bool {_storage._replication != nil}
+  /// Clears the value of `replication`. Subsequent reads from it will return its default value.
+  package mutating func clearReplication() {_uniqueStorage()._replication = nil}
+
+  /// The schedule that its writers follow.
+  package var backups: Covey_V1_VolumeBackups {
+    get {_storage._backups ?? Covey_V1_VolumeBackups()}
+    set {_uniqueStorage()._backups = newValue}
+  }
+  /// Returns true if `backups` has been explicitly set.
+  package var hasBackups: Bool {_storage._backups != nil}
+  /// Clears the value of `backups`. Subsequent reads from it will return its default value.
+  package mutating func clearBackups() {_uniqueStorage()._backups = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _node: String? = nil
-  fileprivate var _sizeBytes: Int64? = nil
-  fileprivate var _allocatedBytes: Int64? = nil
-  fileprivate var _lastError: Covey_V1_Error? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
-package nonisolated struct Covey_V1_VolumeMutation: Sendable {
+package nonisolated struct Covey_V1_VolumeReplication: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The `--replicate` of the VM that had it.
+  package var intervalMilliseconds: Int64 = 0
+
+  package var maxReplicaAgeMilliseconds: Int64 {
+    get {_maxReplicaAgeMilliseconds ?? 0}
+    set {_maxReplicaAgeMilliseconds = newValue}
+  }
+  /// Returns true if `maxReplicaAgeMilliseconds` has been explicitly set.
+  package var hasMaxReplicaAgeMilliseconds: Bool {self._maxReplicaAgeMilliseconds != nil}
+  /// Clears the value of `maxReplicaAgeMilliseconds`. Subsequent reads from it will return its default value.
+  package mutating func clearMaxReplicaAgeMilliseconds() {self._maxReplicaAgeMilliseconds = nil}
+
+  /// Absent until the volume's node has sent one.
+  package var replica: Covey_V1_VolumeReplica {
+    get {_replica ?? Covey_V1_VolumeReplica()}
+    set {_replica = newValue}
+  }
+  /// Returns true if `replica` has been explicitly set.
+  package var hasReplica: Bool {self._replica != nil}
+  /// Clears the value of `replica`. Subsequent reads from it will return its default value.
+  package mutating func clearReplica() {self._replica = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _maxReplicaAgeMilliseconds: Int64? = nil
+  fileprivate var _replica: Covey_V1_VolumeReplica? = nil
+}
+
+/// A volume's copy on another node.
+package nonisolated struct Covey_V1_VolumeReplica: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var node: String = String()
+
+  /// The instant whose data it holds.
+  package var takenAt: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_takenAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_takenAt = newValue}
+  }
+  /// Returns true if `takenAt` has been explicitly set.
+  package var hasTakenAt: Bool {self._takenAt != nil}
+  /// Clears the value of `takenAt`. Subsequent reads from it will return its default value.
+  package mutating func clearTakenAt() {self._takenAt = nil}
+
+  /// Names the copy on its node.
+  package var source: String = String()
+
+  /// Whether a VM that has given the volume up may have written to it since.
+  package var outdated: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _takenAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+}
+
+package nonisolated struct Covey_V1_VolumeBackups: @unchecked Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var schedule: Covey_V1_BackupSchedule {
+    get {_storage._schedule ?? Covey_V1_BackupSchedule()}
+    set {_uniqueStorage()._schedule = newValue}
+  }
+  /// Returns true if `schedule` has been explicitly set.
+  package var hasSchedule: Bool {_storage._schedule != nil}
+  /// Clears the value of `schedule`. Subsequent reads from it will return its default value.
+  package mutating func clearSchedule() {_uniqueStorage()._schedule = nil}
+
+  /// That of the last VM that has given it up.
+  package var status: Covey_V1_BackupStatus {
+    get {_storage._status ?? Covey_V1_BackupStatus()}
+    set {_uniqueStorage()._status = newValue}
+  }
+  /// Returns true if `status` has been explicitly set.
+  package var hasStatus: Bool {_storage._status != nil}
+  /// Clears the value of `status`. Subsequent reads from it will return its default value.
+  package mutating func clearStatus() {_uniqueStorage()._status = nil}
+
+  /// When a VM gave it up with writes that no backup has.
+  package var unsavedSince: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_storage._unsavedSince ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_uniqueStorage()._unsavedSince = newValue}
+  }
+  /// Returns true if `unsavedSince` has been explicitly set.
+  package var hasUnsavedSince: Bool {_storage._unsavedSince != nil}
+  /// Clears the value of `unsavedSince`. Subsequent reads from it will return its default value.
+  package mutating func clearUnsavedSince() {_uniqueStorage()._unsavedSince = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+package nonisolated struct Covey_V1_UnprotectVolumeRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var tenant: String = String()
+
+  package var requestID: String = String()
+
+  package var name: String = String()
+
+  /// Gives up its replica.
+  package var replica: Bool = false
+
+  /// Removes its schedule. The existing backups stay.
+  package var backups: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Covey_V1_VolumeMutation: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   package var operation: Covey_V1_Operation {
-    get {_operation ?? Covey_V1_Operation()}
-    set {_operation = newValue}
+    get {_storage._operation ?? Covey_V1_Operation()}
+    set {_uniqueStorage()._operation = newValue}
   }
   /// Returns true if `operation` has been explicitly set.
-  package var hasOperation: Bool {self._operation != nil}
+  package var hasOperation: Bool {_storage._operation != nil}
   /// Clears the value of `operation`. Subsequent reads from it will return its default value.
-  package mutating func clearOperation() {self._operation = nil}
+  package mutating func clearOperation() {_uniqueStorage()._operation = nil}
 
   package var volume: Covey_V1_Volume {
-    get {_volume ?? Covey_V1_Volume()}
-    set {_volume = newValue}
+    get {_storage._volume ?? Covey_V1_Volume()}
+    set {_uniqueStorage()._volume = newValue}
   }
   /// Returns true if `volume` has been explicitly set.
-  package var hasVolume: Bool {self._volume != nil}
+  package var hasVolume: Bool {_storage._volume != nil}
   /// Clears the value of `volume`. Subsequent reads from it will return its default value.
-  package mutating func clearVolume() {self._volume = nil}
+  package mutating func clearVolume() {_uniqueStorage()._volume = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _operation: Covey_V1_Operation? = nil
-  fileprivate var _volume: Covey_V1_Volume? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Covey_V1_CreateVolumeRequest: Sendable {
@@ -442,35 +592,34 @@ package nonisolated struct Covey_V1_DetachVolumeRequest: Sendable {
   package init() {}
 }
 
-package nonisolated struct Covey_V1_VolumeAttachmentResponse: Sendable {
+package nonisolated struct Covey_V1_VolumeAttachmentResponse: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   package var volume: Covey_V1_Volume {
-    get {_volume ?? Covey_V1_Volume()}
-    set {_volume = newValue}
+    get {_storage._volume ?? Covey_V1_Volume()}
+    set {_uniqueStorage()._volume = newValue}
   }
   /// Returns true if `volume` has been explicitly set.
-  package var hasVolume: Bool {self._volume != nil}
+  package var hasVolume: Bool {_storage._volume != nil}
   /// Clears the value of `volume`. Subsequent reads from it will return its default value.
-  package mutating func clearVolume() {self._volume = nil}
+  package mutating func clearVolume() {_uniqueStorage()._volume = nil}
 
   package var virtualMachine: Covey_V1_VirtualMachine {
-    get {_virtualMachine ?? Covey_V1_VirtualMachine()}
-    set {_virtualMachine = newValue}
+    get {_storage._virtualMachine ?? Covey_V1_VirtualMachine()}
+    set {_uniqueStorage()._virtualMachine = newValue}
   }
   /// Returns true if `virtualMachine` has been explicitly set.
-  package var hasVirtualMachine: Bool {self._virtualMachine != nil}
+  package var hasVirtualMachine: Bool {_storage._virtualMachine != nil}
   /// Clears the value of `virtualMachine`. Subsequent reads from it will return its default value.
-  package mutating func clearVirtualMachine() {self._virtualMachine = nil}
+  package mutating func clearVirtualMachine() {_uniqueStorage()._virtualMachine = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _volume: Covey_V1_Volume? = nil
-  fileprivate var _virtualMachine: Covey_V1_VirtualMachine? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Covey_V1_ExportVolumeRequest: Sendable {
@@ -601,81 +750,41 @@ nonisolated extension Covey_V1_Volume: SwiftProtobuf.Message, SwiftProtobuf._Mes
   package static let protoMessageName: String = _protobuf_package + ".Volume"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}metadata\0\u{1}spec\0\u{1}status\0")
 
-  fileprivate class _StorageClass {
-    var _metadata: Covey_V1_Metadata? = nil
-    var _spec: Covey_V1_VolumeSpec? = nil
-    var _status: Covey_V1_VolumeStatus? = nil
-
-      // This property is used as the initial default value for new instances of the type.
-      // The type itself is protecting the reference to its storage via CoW semantics.
-      // This will force a copy to be made of this reference when the first mutation occurs;
-      // hence, it is safe to mark this as `nonisolated(unsafe)`.
-      static nonisolated(unsafe) let defaultInstance = _StorageClass()
-
-    private init() {}
-
-    init(copying source: _StorageClass) {
-      _metadata = source._metadata
-      _spec = source._spec
-      _status = source._status
-    }
-  }
-
-  fileprivate mutating func _uniqueStorage() -> _StorageClass {
-    if !isKnownUniquelyReferenced(&_storage) {
-      _storage = _StorageClass(copying: _storage)
-    }
-    return _storage
-  }
-
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    _ = _uniqueStorage()
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      while let fieldNumber = try decoder.nextFieldNumber() {
-        // The use of inline closures is to circumvent an issue where the compiler
-        // allocates stack space for every case branch when no optimizations are
-        // enabled. https://github.com/apple/swift-protobuf/issues/1034
-        switch fieldNumber {
-        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._metadata) }()
-        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._spec) }()
-        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._status) }()
-        default: break
-        }
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._metadata) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._spec) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._status) }()
+      default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every if/case branch local when no optimizations
-      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-      // https://github.com/apple/swift-protobuf/issues/1182
-      try { if let v = _storage._metadata {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-      } }()
-      try { if let v = _storage._spec {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-      } }()
-      try { if let v = _storage._status {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-      } }()
-    }
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._metadata {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try { if let v = self._spec {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    try { if let v = self._status {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_Volume, rhs: Covey_V1_Volume) -> Bool {
-    if lhs._storage !== rhs._storage {
-      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
-        let _storage = _args.0
-        let rhs_storage = _args.1
-        if _storage._metadata != rhs_storage._metadata {return false}
-        if _storage._spec != rhs_storage._spec {return false}
-        if _storage._status != rhs_storage._status {return false}
-        return true
-      }
-      if !storagesAreEqual {return false}
-    }
+    if lhs._metadata != rhs._metadata {return false}
+    if lhs._spec != rhs._spec {return false}
+    if lhs._status != rhs._status {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -792,7 +901,119 @@ nonisolated extension Covey_V1_VolumeSpec: SwiftProtobuf.Message, SwiftProtobuf.
 
 nonisolated extension Covey_V1_VolumeStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".VolumeStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}node\0\u{3}size_bytes\0\u{3}allocated_bytes\0\u{3}last_error\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}node\0\u{3}size_bytes\0\u{3}allocated_bytes\0\u{3}last_error\0\u{1}replication\0\u{1}backups\0")
+
+  fileprivate class _StorageClass {
+    var _state: Covey_V1_ArtifactState = .unspecified
+    var _node: String? = nil
+    var _sizeBytes: Int64? = nil
+    var _allocatedBytes: Int64? = nil
+    var _lastError: Covey_V1_Error? = nil
+    var _replication: Covey_V1_VolumeReplication? = nil
+    var _backups: Covey_V1_VolumeBackups? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _state = source._state
+      _node = source._node
+      _sizeBytes = source._sizeBytes
+      _allocatedBytes = source._allocatedBytes
+      _lastError = source._lastError
+      _replication = source._replication
+      _backups = source._backups
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularEnumField(value: &_storage._state) }()
+        case 2: try { try decoder.decodeSingularStringField(value: &_storage._node) }()
+        case 3: try { try decoder.decodeSingularInt64Field(value: &_storage._sizeBytes) }()
+        case 4: try { try decoder.decodeSingularInt64Field(value: &_storage._allocatedBytes) }()
+        case 5: try { try decoder.decodeSingularMessageField(value: &_storage._lastError) }()
+        case 6: try { try decoder.decodeSingularMessageField(value: &_storage._replication) }()
+        case 7: try { try decoder.decodeSingularMessageField(value: &_storage._backups) }()
+        default: break
+        }
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if _storage._state != .unspecified {
+        try visitor.visitSingularEnumField(value: _storage._state, fieldNumber: 1)
+      }
+      try { if let v = _storage._node {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 2)
+      } }()
+      try { if let v = _storage._sizeBytes {
+        try visitor.visitSingularInt64Field(value: v, fieldNumber: 3)
+      } }()
+      try { if let v = _storage._allocatedBytes {
+        try visitor.visitSingularInt64Field(value: v, fieldNumber: 4)
+      } }()
+      try { if let v = _storage._lastError {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+      } }()
+      try { if let v = _storage._replication {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
+      } }()
+      try { if let v = _storage._backups {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+      } }()
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_VolumeStatus, rhs: Covey_V1_VolumeStatus) -> Bool {
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._state != rhs_storage._state {return false}
+        if _storage._node != rhs_storage._node {return false}
+        if _storage._sizeBytes != rhs_storage._sizeBytes {return false}
+        if _storage._allocatedBytes != rhs_storage._allocatedBytes {return false}
+        if _storage._lastError != rhs_storage._lastError {return false}
+        if _storage._replication != rhs_storage._replication {return false}
+        if _storage._backups != rhs_storage._backups {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_VolumeReplication: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".VolumeReplication"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}interval_milliseconds\0\u{3}max_replica_age_milliseconds\0\u{1}replica\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -800,11 +1021,9 @@ nonisolated extension Covey_V1_VolumeStatus: SwiftProtobuf.Message, SwiftProtobu
       // allocates stack space for every case branch when no optimizations are
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
-      case 1: try { try decoder.decodeSingularEnumField(value: &self.state) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self._node) }()
-      case 3: try { try decoder.decodeSingularInt64Field(value: &self._sizeBytes) }()
-      case 4: try { try decoder.decodeSingularInt64Field(value: &self._allocatedBytes) }()
-      case 5: try { try decoder.decodeSingularMessageField(value: &self._lastError) }()
+      case 1: try { try decoder.decodeSingularInt64Field(value: &self.intervalMilliseconds) }()
+      case 2: try { try decoder.decodeSingularInt64Field(value: &self._maxReplicaAgeMilliseconds) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._replica) }()
       default: break
       }
     }
@@ -815,30 +1034,205 @@ nonisolated extension Covey_V1_VolumeStatus: SwiftProtobuf.Message, SwiftProtobu
     // allocates stack space for every if/case branch local when no optimizations
     // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
     // https://github.com/apple/swift-protobuf/issues/1182
-    if self.state != .unspecified {
-      try visitor.visitSingularEnumField(value: self.state, fieldNumber: 1)
+    if self.intervalMilliseconds != 0 {
+      try visitor.visitSingularInt64Field(value: self.intervalMilliseconds, fieldNumber: 1)
     }
-    try { if let v = self._node {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 2)
+    try { if let v = self._maxReplicaAgeMilliseconds {
+      try visitor.visitSingularInt64Field(value: v, fieldNumber: 2)
     } }()
-    try { if let v = self._sizeBytes {
-      try visitor.visitSingularInt64Field(value: v, fieldNumber: 3)
-    } }()
-    try { if let v = self._allocatedBytes {
-      try visitor.visitSingularInt64Field(value: v, fieldNumber: 4)
-    } }()
-    try { if let v = self._lastError {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+    try { if let v = self._replica {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
     } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
-  package static func ==(lhs: Covey_V1_VolumeStatus, rhs: Covey_V1_VolumeStatus) -> Bool {
-    if lhs.state != rhs.state {return false}
-    if lhs._node != rhs._node {return false}
-    if lhs._sizeBytes != rhs._sizeBytes {return false}
-    if lhs._allocatedBytes != rhs._allocatedBytes {return false}
-    if lhs._lastError != rhs._lastError {return false}
+  package static func ==(lhs: Covey_V1_VolumeReplication, rhs: Covey_V1_VolumeReplication) -> Bool {
+    if lhs.intervalMilliseconds != rhs.intervalMilliseconds {return false}
+    if lhs._maxReplicaAgeMilliseconds != rhs._maxReplicaAgeMilliseconds {return false}
+    if lhs._replica != rhs._replica {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_VolumeReplica: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".VolumeReplica"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}node\0\u{3}taken_at\0\u{1}source\0\u{1}outdated\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.node) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._takenAt) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.source) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.outdated) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.node.isEmpty {
+      try visitor.visitSingularStringField(value: self.node, fieldNumber: 1)
+    }
+    try { if let v = self._takenAt {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    if !self.source.isEmpty {
+      try visitor.visitSingularStringField(value: self.source, fieldNumber: 3)
+    }
+    if self.outdated != false {
+      try visitor.visitSingularBoolField(value: self.outdated, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_VolumeReplica, rhs: Covey_V1_VolumeReplica) -> Bool {
+    if lhs.node != rhs.node {return false}
+    if lhs._takenAt != rhs._takenAt {return false}
+    if lhs.source != rhs.source {return false}
+    if lhs.outdated != rhs.outdated {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_VolumeBackups: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".VolumeBackups"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}schedule\0\u{1}status\0\u{3}unsaved_since\0")
+
+  fileprivate class _StorageClass {
+    var _schedule: Covey_V1_BackupSchedule? = nil
+    var _status: Covey_V1_BackupStatus? = nil
+    var _unsavedSince: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _schedule = source._schedule
+      _status = source._status
+      _unsavedSince = source._unsavedSince
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._schedule) }()
+        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._status) }()
+        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._unsavedSince) }()
+        default: break
+        }
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._schedule {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      try { if let v = _storage._status {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+      } }()
+      try { if let v = _storage._unsavedSince {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+      } }()
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_VolumeBackups, rhs: Covey_V1_VolumeBackups) -> Bool {
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._schedule != rhs_storage._schedule {return false}
+        if _storage._status != rhs_storage._status {return false}
+        if _storage._unsavedSince != rhs_storage._unsavedSince {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_UnprotectVolumeRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".UnprotectVolumeRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}replica\0\u{1}backups\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.replica) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.backups) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.tenant.isEmpty {
+      try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 1)
+    }
+    if !self.requestID.isEmpty {
+      try visitor.visitSingularStringField(value: self.requestID, fieldNumber: 2)
+    }
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 3)
+    }
+    if self.replica != false {
+      try visitor.visitSingularBoolField(value: self.replica, fieldNumber: 4)
+    }
+    if self.backups != false {
+      try visitor.visitSingularBoolField(value: self.backups, fieldNumber: 5)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_UnprotectVolumeRequest, rhs: Covey_V1_UnprotectVolumeRequest) -> Bool {
+    if lhs.tenant != rhs.tenant {return false}
+    if lhs.requestID != rhs.requestID {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs.replica != rhs.replica {return false}
+    if lhs.backups != rhs.backups {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -848,36 +1242,74 @@ nonisolated extension Covey_V1_VolumeMutation: SwiftProtobuf.Message, SwiftProto
   package static let protoMessageName: String = _protobuf_package + ".VolumeMutation"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}operation\0\u{1}volume\0")
 
+  fileprivate class _StorageClass {
+    var _operation: Covey_V1_Operation? = nil
+    var _volume: Covey_V1_Volume? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _operation = source._operation
+      _volume = source._volume
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._operation) }()
-      case 2: try { try decoder.decodeSingularMessageField(value: &self._volume) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._operation) }()
+        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._volume) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._operation {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    try { if let v = self._volume {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-    } }()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._operation {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      try { if let v = _storage._volume {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+      } }()
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_VolumeMutation, rhs: Covey_V1_VolumeMutation) -> Bool {
-    if lhs._operation != rhs._operation {return false}
-    if lhs._volume != rhs._volume {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._operation != rhs_storage._operation {return false}
+        if _storage._volume != rhs_storage._volume {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1301,36 +1733,74 @@ nonisolated extension Covey_V1_VolumeAttachmentResponse: SwiftProtobuf.Message, 
   package static let protoMessageName: String = _protobuf_package + ".VolumeAttachmentResponse"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}volume\0\u{3}virtual_machine\0")
 
+  fileprivate class _StorageClass {
+    var _volume: Covey_V1_Volume? = nil
+    var _virtualMachine: Covey_V1_VirtualMachine? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _volume = source._volume
+      _virtualMachine = source._virtualMachine
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._volume) }()
-      case 2: try { try decoder.decodeSingularMessageField(value: &self._virtualMachine) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._volume) }()
+        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._virtualMachine) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._volume {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    try { if let v = self._virtualMachine {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-    } }()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._volume {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      try { if let v = _storage._virtualMachine {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+      } }()
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_VolumeAttachmentResponse, rhs: Covey_V1_VolumeAttachmentResponse) -> Bool {
-    if lhs._volume != rhs._volume {return false}
-    if lhs._virtualMachine != rhs._virtualMachine {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._volume != rhs_storage._volume {return false}
+        if _storage._virtualMachine != rhs_storage._virtualMachine {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

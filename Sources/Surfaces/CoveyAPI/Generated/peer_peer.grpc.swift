@@ -905,6 +905,19 @@ package enum Covey_Peer_Peers: Sendable {
                 type: .clientStreaming
             )
         }
+        /// Namespace for "DigestCopy" metadata.
+        package enum DigestCopy: Sendable {
+            /// Request type for "DigestCopy".
+            package typealias Input = Covey_Peer_CopyPart
+            /// Response type for "DigestCopy".
+            package typealias Output = Covey_Peer_BlockDigests
+            /// Descriptor for "DigestCopy".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.peer.Peers"),
+                method: "DigestCopy",
+                type: .serverStreaming
+            )
+        }
         /// Namespace for "MigrateLive" metadata.
         package enum MigrateLive: Sendable {
             /// Request type for "MigrateLive".
@@ -927,6 +940,7 @@ package enum Covey_Peer_Peers: Sendable {
             ReadFile.descriptor,
             PrepareMachine.descriptor,
             PutCopy.descriptor,
+            DigestCopy.descriptor,
             MigrateLive.descriptor
         ]
     }
@@ -1083,6 +1097,24 @@ extension Covey_Peer_Peers {
             request: GRPCCore.StreamingServerRequest<Covey_Peer_CopyPart>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_PutCopyResponse>
+
+        /// Handle the "DigestCopy" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Hashes the disks of the copy that a header names, so that only the blocks that differ need be sent.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_Peer_CopyPart` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_Peer_BlockDigests` messages.
+        func digestCopy(
+            request: GRPCCore.StreamingServerRequest<Covey_Peer_CopyPart>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_BlockDigests>
 
         /// Handle the "MigrateLive" method.
         ///
@@ -1241,6 +1273,24 @@ extension Covey_Peer_Peers {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_Peer_PutCopyResponse>
 
+        /// Handle the "DigestCopy" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Hashes the disks of the copy that a header names, so that only the blocks that differ need be sent.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_Peer_CopyPart` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_Peer_BlockDigests` messages.
+        func digestCopy(
+            request: GRPCCore.ServerRequest<Covey_Peer_CopyPart>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_BlockDigests>
+
         /// Handle the "MigrateLive" method.
         ///
         /// > Source IDL Documentation:
@@ -1397,6 +1447,25 @@ extension Covey_Peer_Peers {
             context: GRPCCore.ServerContext
         ) async throws -> Covey_Peer_PutCopyResponse
 
+        /// Handle the "DigestCopy" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Hashes the disks of the copy that a header names, so that only the blocks that differ need be sent.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_Peer_CopyPart` message.
+        ///   - response: A response stream of `Covey_Peer_BlockDigests` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        func digestCopy(
+            request: Covey_Peer_CopyPart,
+            response: GRPCCore.RPCWriter<Covey_Peer_BlockDigests>,
+            context: GRPCCore.ServerContext
+        ) async throws
+
         /// Handle the "MigrateLive" method.
         ///
         /// > Source IDL Documentation:
@@ -1500,6 +1569,17 @@ extension Covey_Peer_Peers.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Covey_Peer_Peers.Method.DigestCopy.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_CopyPart>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_BlockDigests>(),
+            handler: { request, context in
+                try await self.digestCopy(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Covey_Peer_Peers.Method.MigrateLive.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_LivePart>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_LivePart>(),
@@ -1591,6 +1671,17 @@ extension Covey_Peer_Peers.ServiceProtocol {
             context: context
         )
         return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func digestCopy(
+        request: GRPCCore.StreamingServerRequest<Covey_Peer_CopyPart>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_BlockDigests> {
+        let response = try await self.digestCopy(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return response
     }
 }
 
@@ -1689,6 +1780,23 @@ extension Covey_Peer_Peers.SimpleServiceProtocol {
                 context: context
             ),
             metadata: [:]
+        )
+    }
+
+    package func digestCopy(
+        request: GRPCCore.ServerRequest<Covey_Peer_CopyPart>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_BlockDigests> {
+        return GRPCCore.StreamingServerResponse<Covey_Peer_BlockDigests>(
+            metadata: [:],
+            producer: { writer in
+                try await self.digestCopy(
+                    request: request.message,
+                    response: writer,
+                    context: context
+                )
+                return [:]
+            }
         )
     }
 
@@ -1882,6 +1990,29 @@ extension Covey_Peer_Peers {
             deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_PutCopyResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_PutCopyResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "DigestCopy" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Hashes the disks of the copy that a header names, so that only the blocks that differ need be sent.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_Peer_CopyPart` message.
+        ///   - serializer: A serializer for `Covey_Peer_CopyPart` messages.
+        ///   - deserializer: A deserializer for `Covey_Peer_BlockDigests` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func digestCopy<Result>(
+            request: GRPCCore.ClientRequest<Covey_Peer_CopyPart>,
+            serializer: some GRPCCore.MessageSerializer<Covey_Peer_CopyPart>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_BlockDigests>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_Peer_BlockDigests>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "MigrateLive" method.
@@ -2164,6 +2295,38 @@ extension Covey_Peer_Peers {
             )
         }
 
+        /// Call the "DigestCopy" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Hashes the disks of the copy that a header names, so that only the blocks that differ need be sent.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_Peer_CopyPart` message.
+        ///   - serializer: A serializer for `Covey_Peer_CopyPart` messages.
+        ///   - deserializer: A deserializer for `Covey_Peer_BlockDigests` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func digestCopy<Result>(
+            request: GRPCCore.ClientRequest<Covey_Peer_CopyPart>,
+            serializer: some GRPCCore.MessageSerializer<Covey_Peer_CopyPart>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_BlockDigests>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_Peer_BlockDigests>) async throws -> Result
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.serverStreaming(
+                request: request,
+                descriptor: Covey_Peer_Peers.Method.DigestCopy.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "MigrateLive" method.
         ///
         /// > Source IDL Documentation:
@@ -2397,6 +2560,33 @@ extension Covey_Peer_Peers.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_CopyPart>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_PutCopyResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "DigestCopy" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Hashes the disks of the copy that a header names, so that only the blocks that differ need be sent.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_Peer_CopyPart` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func digestCopy<Result>(
+        request: GRPCCore.ClientRequest<Covey_Peer_CopyPart>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_Peer_BlockDigests>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        try await self.digestCopy(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_CopyPart>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_BlockDigests>(),
             options: options,
             onResponse: handleResponse
         )
@@ -2657,6 +2847,37 @@ extension Covey_Peer_Peers.ClientProtocol {
             producer: producer
         )
         return try await self.putCopy(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "DigestCopy" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Hashes the disks of the copy that a header names, so that only the blocks that differ need be sent.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func digestCopy<Result>(
+        _ message: Covey_Peer_CopyPart,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_Peer_BlockDigests>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_Peer_CopyPart>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.digestCopy(
             request: request,
             options: options,
             onResponse: handleResponse

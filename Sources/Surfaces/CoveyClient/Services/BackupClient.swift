@@ -72,15 +72,31 @@ package struct BackupClient: ServiceClient {
     package func schedule(_ machine: String, in store: String = "", every: Duration?, keep: Int) async throws
         -> VirtualMachine
     {
-        let request = Covey_V1_ScheduleBackupsRequest.with {
+        let request = scheduleRequest(machine, store, every, keep)
+        return try await client.repeatable { try VirtualMachine(try await rpc.schedule(request, options: options)) }
+    }
+
+    /// The same for all VMs of a service.
+    package func schedule(service: String, in store: String = "", every: Duration?, keep: Int) async throws
+        -> ReplicatedService
+    {
+        let request = scheduleRequest(service, store, every, keep)
+        return try await client.repeatable {
+            try ReplicatedService(try await rpc.scheduleService(request, options: options))
+        }
+    }
+
+    private func scheduleRequest(_ name: String, _ store: String, _ every: Duration?, _ keep: Int)
+        -> Covey_V1_ScheduleBackupsRequest
+    {
+        .with {
             $0.tenant = tenant
             $0.requestID = CoveyClient.requestID()
-            $0.name = machine
+            $0.name = name
             $0.store = store
             if let every { $0.every = .init(milliseconds: every.wholeMilliseconds) }
             $0.keep = Int64(keep)
         }
-        return try await client.repeatable { try VirtualMachine(try await rpc.schedule(request, options: options)) }
     }
 
     /// The backups of a VM, or of all (empty), and why some stores could not be read.

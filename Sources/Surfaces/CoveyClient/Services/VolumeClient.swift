@@ -76,6 +76,18 @@ package struct VolumeClient: ServiceClient {
         return try await client.repeatable { try mutation(try await rpc.resize(request, options: options)) }
     }
 
+    /// Ends the replication or the backup schedule that a volume has kept from an earlier VM.
+    package func unprotect(_ name: String, replica: Bool, backups: Bool) async throws -> Volume {
+        let request = Covey_V1_UnprotectVolumeRequest.with {
+            $0.tenant = tenant
+            $0.requestID = CoveyClient.requestID()
+            $0.name = name
+            $0.replica = replica
+            $0.backups = backups
+        }
+        return try await client.repeatable { try Volume(try await rpc.unprotect(request, options: options)) }
+    }
+
     /// Asks for a copy of a volume as a new one.
     package func snapshot(
         _ name: String, as snapshot: String, requestID: String = CoveyClient.requestID()

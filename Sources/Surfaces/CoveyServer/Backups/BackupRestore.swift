@@ -156,7 +156,7 @@ struct BackupRestore: Sendable {
             try await repositories.machines.updateSpec(machine.metadata.id) { spec in
                 spec.wanted = .stopped
                 spec.stopMode = .powerOff
-                spec.deleting = true
+                spec.markDeleted(because: .failedCreation)
             }
         }
         _ = try await ifFound {

@@ -17,6 +17,9 @@ package struct BackupService: Covey_V1_Backups.SimpleServiceProtocol, APIService
             RPC(
                 "Schedule", .tenant((.backup, .create), (.backup, .delete), (.vm, .use)),
                 .post("vms/{name}/backup-schedule")),
+            RPC(
+                "ScheduleService", .tenant((.backup, .create), (.backup, .delete), (.vm, .use), (.service, .change)),
+                .post("services/{name}/backup-schedule")),
             RPC("List", .tenant((.backup, .read)), .get("backups")),
             RPC("Get", .tenant((.backup, .read)), .get("backups/{name}")),
             RPC(
@@ -46,11 +49,13 @@ package struct BackupService: Covey_V1_Backups.SimpleServiceProtocol, APIService
         try await context.repositories.nodes.require(.backups)
         _ = try await context.repositories.tenants.get(tenant)
         let engine = try await context.gateway.backups(on: context.settings.node).engine
+        let old = try await ifFound { try await stores.single(request.name, in: tenant) }
         let store = try await stores.add(
             access, replaces: request.replace, requestID: context.requestID(request.requestID)
         ) {
             try await engine.prepare(access)
         }
+        if let old, old.spec.location != location { try await review(access, in: tenant, with: engine) }
         return Covey_V1_BackupStore(store)
     }
 
@@ -79,41 +84,12 @@ package struct BackupService: Covey_V1_Backups.SimpleServiceProtocol, APIService
     {
         let machine = try await context.machine(request.tenant, request.name)
         let backup = BackupRequest(
-            machine: machine.metadata.id, store: try await store(request.store, for: machine), scheduled: false)
+            machine: machine.metadata.id,
+            store: try await store(request.store, or: machine.spec.backups, in: machine.metadata.tenant),
+            scheduled: false)
         return Covey_V1_Operation(
             try await context.repositories.backupRequests.create(
                 backup, requestID: context.requestID(request.requestID)))
-    }
-
-    package func schedule(
-        request: Covey_V1_ScheduleBackupsRequest, context call: ServerContext
-    ) async throws -> Covey_V1_VirtualMachine {
-        let machine = try await context.machine(request.tenant, request.name)
-        let id = machine.metadata.id
-        var schedule: BackupSchedule?
-        if request.hasEvery {
-            schedule = try BackupSchedule(
-                store: try await store(request.store, for: machine),
-                every: .milliseconds(try request.every.milliseconds("every")),
-                keep: try Int(wire: request.keep, "keep"),
-                since: context.repositories.now())
-        }
-        let asked = schedule.map { "\($0.store) \($0.everyMilliseconds) \($0.keep)" } ?? "none"
-        let before = try await context.repositories.machines.change(
-            id, requestID: context.requestID(request.requestID), parameters: "backups \(asked)"
-        ) { [schedule] machine in
-            // Setting a schedule again must not hide that its backups are overdue.
-            let since = machine.spec.backups?.since
-            machine.spec.backups = schedule
-            if let since { machine.spec.backups?.since = since }
-        }.before
-        try await context.repositories.backupRequests.record(for: id) { [schedule] status in
-            // The next backup is then due at once.
-            status?.failedAt = nil
-            if schedule == nil { status?.lastError = nil }
-            if schedule?.store != before.spec.backups?.store { status?.scheduledAt = nil }
-        }
-        return Covey_V1_VirtualMachine(try await context.repositories.machines.get(id))
     }
 
     package func list(
@@ -124,7 +100,7 @@ package struct BackupService: Covey_V1_Backups.SimpleServiceProtocol, APIService
         let (found, errors) = try await catalog.list(in: request.store)
         return .with { response in
             response.items = found.map(\.stored.backup)
-                .filter { request.vm.isEmpty || request.vm == $0.vm || request.vm == "\($0.vmID)" }.map { .init($0) }
+                .filter { request.vm.isEmpty || $0.matches(request.vm) }.map { .init($0) }
             response.errors = errors.map { .init($0) }
         }
     }
@@ -143,18 +119,23 @@ package struct BackupService: Covey_V1_Backups.SimpleServiceProtocol, APIService
         let catalog = try await BackupCatalog(context, tenant: request.tenant)
         let found = try await catalog.find(request.name, in: request.store)
         try await catalog.gateway.engine.remove([found.stored], from: found.access)
+        try await review(found.access, in: catalog.tenant, with: catalog.gateway.engine)
         return Covey_V1_Backup(found.stored.backup)
     }
 
-    private func store(_ name: String, for machine: VirtualMachine) async throws -> String {
-        let wanted = name.isEmpty ? machine.spec.backups?.store ?? "" : name
-        return try await stores.single(wanted, in: Tenant(machine.metadata.tenant)).metadata.name
+    /// The store that a request names, or else that of a schedule, or else the only one.
+    func store(_ name: String, or schedule: BackupSchedule?, in tenant: String) async throws -> String {
+        try await stores.single(name.isEmpty ? schedule?.store ?? "" : name, in: Tenant(tenant)).metadata.name
     }
 
     /// Replacing a store sends the scheduled backups elsewhere, so it needs what scheduling them needs.
     private func checkRedirection(of store: String, in tenant: Tenant) async throws {
-        for machine in try await context.repositories.machines.list(tenant).items
-        where machine.spec.backups?.store == store {
+        let templates = try await context.repositories.services.list(tenant).items
+            .filter { $0.spec.backups?.store == store }.map(\.template)
+        let machines = try await context.repositories.machines.list(tenant).items.filter {
+            $0.spec.backups?.store == store
+        }
+        for machine in machines + templates {
             let what = "redirecting the backups of vm \(machine.metadata.name)"
             for permission in [Permission(.vm, .use)] + machine.spec.hostPermissions.map(\.permission) {
                 try Caller.acting.require(permission, in: tenant, for: what)

@@ -122,7 +122,7 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol, APIService {
             let wait = Restores.waiting(for: awaited)
             status.warnings.append("\(wait.message); \(wait.remedy ?? "")")
         }
-        status.warnings += try await context.unprotectedMachines()
+        status.warnings += try await context.unprotectedMachines() + context.unprotectedVolumes()
         if let end = try await context.repositories.fencing.holdEnd() {
             status.warnings.append("no VM fails over until \(end); covey cluster hold 0s ends that")
         }

@@ -68,6 +68,9 @@ struct Drain: Sendable {
     private func move(_ item: Inventories.Content, begun: (String) async throws -> Void) async throws -> NodeID? {
         var preferred: NodeID?
         switch item.kind {
+        case .replica where item.isOfVolume:
+            guard let volume = VolumeID(item.id) else { return nil }
+            return try await ReplicaDeparture(context: context, node: id).wait(for: volume, within: Self.limit)
         case .vm, .replica:
             guard let vm = MachineID(item.id),
                 let machine = try await ifFound({ try await repositories.machines.get(vm) }),
@@ -82,6 +85,8 @@ struct Drain: Sendable {
             if let user = volume.spec.attachments.first {
                 throw CoveyError(.conflict, "\(item.text) stays with vm \(user.name)", remedy: "move or detach that VM")
             }
+            // On its replica's node it would be the only copy for a while.
+            preferred = try await targets().map(\.metadata.id).first { $0 != volume.replica?.node }
         case .snapshot:
             guard let key = SnapshotID(item.id),
                 let snapshot = try await ifFound({ try await repositories.snapshots.get(key) })

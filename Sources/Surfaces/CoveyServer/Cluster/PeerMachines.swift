@@ -65,6 +65,23 @@ package struct PeerMachines: MachinePeers {
         } catch { throw failure.error.withLock { $0 } ?? error }
     }
 
+    package func digests(of header: CopyHeader, on node: NodeID, to sink: @escaping DigestSink) async throws {
+        try await withStallLimit(PeerPool.stallLimit, "the digests of the replica") { progressed in
+            try await pool.call(node) { client in
+                try await Covey_Peer_Peers.Client(wrapping: client).digestCopy(
+                    Covey_Peer_CopyPart(header), options: PeerPool.streamOptions
+                ) { response in
+                    for try await message in response.messages {
+                        try await sink(
+                            message.blocks.map { BlockDigest(file: $0.file, offset: $0.offset, value: Array($0.value)) }
+                        )
+                        progressed()
+                    }
+                }
+            }
+        }
+    }
+
     package func migrate<T: Sendable>(
         _ header: CopyHeader, to node: NodeID, _ body: @escaping @Sendable (LiveLink) async throws -> T
     ) async throws -> T {

@@ -18,6 +18,7 @@ struct PeerService: Covey_Peer_Peers.SimpleServiceProtocol {
             RPC("PutSecretKey", MethodRule(.nodes)),
             RPC("PrepareMachine", MethodRule(.nodes)),
             RPC("PutCopy", MethodRule(.nodes)),
+            RPC("DigestCopy", MethodRule(.nodes)),
             RPC("MigrateLive", MethodRule(.nodes)),
             RPC("ListFiles", MethodRule(.nodes)),
             RPC("ReadFile", MethodRule(.nodes)),
@@ -92,6 +93,24 @@ struct PeerService: Covey_Peer_Peers.SimpleServiceProtocol {
             return part
         }
         return .init()
+    }
+
+    func digestCopy(request: Covey_Peer_CopyPart, response: RPCWriter<Covey_Peer_BlockDigests>, context: ServerContext)
+        async throws
+    {
+        _ = try await caller(context)
+        try await machines.digests(of: try CopyHeader(request)) { blocks in
+            var message = Covey_Peer_BlockDigests()
+            message.blocks = blocks.map { block in
+                .with {
+                    $0.file = block.file
+                    $0.offset = block.offset
+                    $0.value = Data(block.value)
+                }
+            }
+            // As for a copy, a caller that has lost power must not hold up the failover.
+            try await withDeadline(.seconds(30), "sending digests") { [message] in try await response.write(message) }
+        }
     }
 
     func migrateLive(

@@ -2,7 +2,7 @@ internal import CoveyModel
 internal import CoveyRepositories
 internal import CoveySystem
 
-/// Waits until a replica has left a node that is being emptied. The VM's own node makes the new one.
+/// Waits until a replica has left a node that is being emptied. The node of its VM or volume makes the new one.
 struct ReplicaDeparture: Sendable {
     /// How long it waits for a replica that nothing is being done about.
     private static let patience = Duration.seconds(30)
@@ -35,23 +35,67 @@ struct ReplicaDeparture: Sendable {
         return try await withDeadline(limit, "the new replica of vm \(name)") { try await poll(machine.metadata.id) }
     }
 
+    /// The same for a volume's own replica.
+    func wait(for id: VolumeID, within limit: Duration) async throws -> NodeID? {
+        try await withDeadline(limit, "the new replica of a volume") {
+            while let volume = try await ifFound({ try await repositories.volumes.get(id) }), !volume.spec.deleting {
+                guard volume.replica?.node == node, let owner = volume.status.node else { return volume.replica?.node }
+                try await checkCanLeave(volume, of: owner)
+                try await Task.sleep(for: Self.pause)
+            }
+            return nil
+        }
+    }
+
+    private func checkCanLeave(_ volume: Volume, of owner: NodeID) async throws {
+        let name = volume.metadata.name
+        let what = "the replica of volume \(name)"
+        let release = "give the replica up: covey volume unprotect \(name) --replica"
+        try await context.requireMember(owner, toMove: what)
+        guard volume.status.state == .ready else {
+            throw CoveyError(
+                .conflict, "\(what) cannot move: the volume is \(volume.status.state.rawValue)", remedy: release)
+        }
+        if let writer = volume.writer {
+            let machine = try await ifFound { try await repositories.machines.get(writer.machine) }
+            guard let machine, !machine.spec.deleting,
+                machine.spec.replicationInterval == nil || machine.whyReplicaFails != nil
+            else { return }
+            throw CoveyError(
+                .conflict, "\(what) cannot move: vm \(writer.name) writes to the volume, and makes no replica",
+                remedy: "see covey vm set \(writer.name) --ha --replicate 1m, or \(release)")
+        }
+        let hasTarget = try await context.listNodes().contains { other in
+            ![node, owner].contains(other.metadata.id) && other.isReady && other.closure == nil
+                && other.status.address != nil
+                && !other.status.conditions.contains { $0.type == .schedulable && $0.state == .no }
+        }
+        guard !hasTarget else { return }
+        throw CoveyError(.exhausted, "no other node can take \(what)", remedy: "add or uncordon a node, or \(release)")
+    }
+
     private func poll(_ id: MachineID) async throws -> NodeID? {
         var lastProgress = context.elapsed()
         while let vm = try await ifFound({ try await repositories.machines.get(id) }) {
             let name = vm.metadata.name
             guard vm.status.replica?.node == node else { return vm.status.replica?.node }
             try await context.requireMember(try vm.boundNode(), toMove: "the replica of vm \(name)")
-            let failure = vm.status.conditions.first {
-                $0.type == .replicated && ErrorCode(rawValue: $0.reason) != nil
-            }
+            let failure = vm.whyReplicaFails
             if failure == nil, ![.pending, .unknown].contains(vm.status.phase) { lastProgress = context.elapsed() }
             guard context.elapsed() - lastProgress < Self.patience else {
                 throw CoveyError(
-                    .failure, "vm \(name) gets no new replica: \(failure?.message ?? "it is \(vm.status.phase)")",
+                    .failure, "vm \(name) gets no new replica: \(failure ?? "it is \(vm.status.phase)")",
                     remedy: "see covey vm inspect \(name)")
             }
             try await Task.sleep(for: Self.pause)
         }
         return nil
+    }
+}
+
+extension VirtualMachine {
+    /// Why its last round or check has failed.
+    fileprivate var whyReplicaFails: String? {
+        status.conditions.first { $0.type == .replicated && ErrorCode(rawValue: $0.reason) != nil }?.message
     }
 }

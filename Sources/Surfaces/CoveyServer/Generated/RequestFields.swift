@@ -214,6 +214,8 @@ extension Covey_V1_WriteExecRequest: TenantMessage {}
 extension Covey_V1_WriteExecRequest: NamedMessage {}
 extension Covey_V1_ListConnectionsRequest: TenantMessage {}
 extension Covey_V1_ListConnectionsRequest: NamedMessage {}
+extension Covey_V1_UnprotectVolumeRequest: MutationMessage {}
+extension Covey_V1_UnprotectVolumeRequest: NamedMessage {}
 extension Covey_V1_CreateVolumeRequest: MutationMessage {}
 extension Covey_V1_CreateVolumeRequest: NamedMessage {}
 extension Covey_V1_GetVolumeRequest: TenantMessage {}

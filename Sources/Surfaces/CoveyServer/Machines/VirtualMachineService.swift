@@ -176,7 +176,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         request: Covey_V1_DeleteVirtualMachineRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachineMutation {
         let machine = try await machine(request.tenant, request.name)
-        if !request.force && !machine.spec.protected && !machine.status.phase.isAtRest && !machine.spec.deleting {
+        if !request.force && !machine.spec.isProtected && !machine.status.phase.isAtRest && !machine.spec.deleting {
             let name = machine.metadata.name
             throw CoveyError(
                 .conflict, "vm \(name) is \(machine.status.phase.rawValue)",
@@ -186,7 +186,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         let changed = try await context.repositories.machines.updateSpec(
             machine.metadata.id, requestID: context.requestID(request.requestID), kind: .deleteMachine
         ) { spec in
-            guard !spec.protected || spec.deleting else {
+            guard spec.markDeleted(because: .requested) else {
                 let name = machine.metadata.name
                 throw CoveyError(
                     .conflict, "vm \(name) is protected against deletion",
@@ -194,7 +194,6 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
                     resource: ResourceReference("vm", name))
             }
             spec.wanted = .stopped
-            spec.deleting = true
             if request.force, !request.graceful { spec.stopMode = max(spec.stopMode, .kill) }
         }
         return mutation(changed.machine, changed.operation)

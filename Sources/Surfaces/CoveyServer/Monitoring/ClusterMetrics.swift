@@ -10,7 +10,8 @@ struct ClusterMetrics {
     func collect(_ machines: [VirtualMachine]) async throws -> [MetricFamily] {
         var queue = MetricFamily("covey_scheduler_queue_length", .gauge, "VMs that wait for a node or for capacity.")
         queue.add(try await repositories.placements.queueLength())
-        return try await [queue] + nodes() + workloads(machines) + pools() + services() + backups(machines)
+        let families = try await [queue] + nodes() + workloads(machines) + pools() + services()
+        return families + backups(machines) + (try await volumes(machines))
     }
 
     private func nodes() async throws -> [MetricFamily] {
@@ -87,6 +88,25 @@ struct ClusterMetrics {
             if let instant = machine.status.backup?.takenAt { taken.add(instant.milliseconds / 1000, labels) }
         }
         return [failed, overdue, taken]
+    }
+
+    private func volumes(_ machines: [VirtualMachine]) async throws -> [MetricFamily] {
+        var overdue = MetricFamily(
+            "covey_volume_backup_overdue", .gauge,
+            "Whether a volume with a schedule has had unsaved writes for two intervals, and no VM backs it up.")
+        var unprotected = MetricFamily(
+            "covey_volume_unprotected", .gauge,
+            "Whether a volume that was replicated has no current replica, and no VM makes one.")
+        for volume in try await repositories.volumes.list().items {
+            let labels: KeyValuePairs = ["tenant": volume.metadata.tenant, "volume": volume.metadata.name]
+            if volume.status.backups != nil {
+                overdue.add(volume.isBackupOverdue(at: repositories.now(), among: machines) ? 1 : 0, labels)
+            }
+            if volume.status.replication != nil {
+                unprotected.add(volume.whyUnreplicated(among: machines) == nil ? 0 : 1, labels)
+            }
+        }
+        return [overdue, unprotected]
     }
 
     private func services() async throws -> [MetricFamily] {

@@ -211,6 +211,9 @@ package protocol NodeGateway: Sendable {
     /// What lies in quarantine.
     func leaks(on node: NodeID) async throws -> [Leak]
 
+    /// The quarantined and the superseded data.
+    func trash(on node: NodeID) async throws -> [Leak]
+
     /// What the node's disk is used for, and what would go if the images `without` did; images by their ids.
     func usage(on node: NodeID, without: Set<ImageID>) async throws -> NodeUsage
 

@@ -17,6 +17,7 @@ package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol, API
             RPC("MachineHistory", .tenant((.vm, .read)), .get("vms/{name}/history")),
             RPC("Usage", .cluster((.node, .read)), .get("system/disk-usage")),
             RPC("Leaks", .cluster((.node, .read), (.vm, .read)), .get("system/leaks")),
+            RPC("ListTrash", .cluster((.node, .read), (.vm, .read)), .get("system/trash")),
             RPC("PurgeLeak", .cluster((.node, .delete)), .delete("system/leaks/{id}")),
             RPC("RecoverLeak", .clusterAdmin, .post("system/leaks/{id}/recover")),
         ],
@@ -66,9 +67,7 @@ package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol, API
     package func nodeHistory(request: Covey_V1_NodeHistoryRequest, context call: ServerContext) async throws
         -> Covey_V1_UsageHistory
     {
-        let node =
-            request.name.isEmpty
-            ? context.settings.node : try await context.repositories.nodes.get(named: request.name).metadata.id
+        let node = try await node(named: request.name)
         return .init(try await context.bounded("reading the usage history") { try await $0.history(on: node, of: nil) })
     }
 
@@ -91,6 +90,21 @@ package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol, API
         return response
     }
 
+    package func listTrash(request: Covey_V1_ListTrashRequest, context call: ServerContext) async throws
+        -> Covey_V1_LeaksResponse
+    {
+        let node = try await node(named: request.node)
+        let entries = try await context.bounded("listing the trash") { try await $0.trash(on: node) }
+        let name = try await context.repositories.nodes.name(of: node)
+        var response = Covey_V1_LeaksResponse()
+        response.items = entries.map { entry in
+            var message = Covey_V1_Leak(entry)
+            message.node = name
+            return message
+        }
+        return response
+    }
+
     package func usage(
         request: Covey_V1_UsageRequest, context call: ServerContext
     ) async throws -> Covey_V1_UsageResponse {
@@ -101,7 +115,8 @@ package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol, API
         { images = [] }
         let usage = try await pruning.usage(without: images)
         var response = Covey_V1_UsageResponse()
-        response.items = usage.figures.map { Covey_V1_DiskUsage($0) }
+        response.items = usage.figures.filter { $0.kind != .trash }.map { Covey_V1_DiskUsage($0) }
+        if let trash = usage.figures.first(where: { $0.kind == .trash }) { response.trash = Covey_V1_DiskUsage(trash) }
         return response
     }
 
@@ -111,7 +126,7 @@ package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol, API
         guard !request.id.isEmpty else {
             throw CoveyError(.invalid, "the request does not specify a resource to purge")
         }
-        let node = context.settings.node
+        let node = try await node(named: request.node)
         let id = request.id
         try await context.bounded("purging \(id)") { try await $0.purge(on: node, leak: id) }
         return Covey_V1_PurgeLeakResponse()
@@ -120,12 +135,18 @@ package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol, API
     package func recoverLeak(
         request: Covey_V1_RecoverLeakRequest, context call: ServerContext
     ) async throws -> Covey_V1_RecoverLeakResponse {
-        let (node, id) = (context.settings.node, request.id)
+        let node = try await node(named: request.node)
+        let id = request.id
         guard !id.isEmpty else { throw CoveyError(.invalid, "the request does not specify the data to recover") }
         let tenant = request.hasNewTenant ? try Tenant(request.newTenant) : nil
         let recovered = try await context.bounded("recovering \(id)") {
             try await $0.recover(on: node, leak: id, as: request.hasNewName ? request.newName : nil, in: tenant)
         }
         return .with { $0.resource = .init(recovered) }
+    }
+
+    /// Empty is this one.
+    private func node(named name: String) async throws -> NodeID {
+        name.isEmpty ? context.settings.node : try await context.repositories.nodes.get(named: name).metadata.id
     }
 }

@@ -14,6 +14,7 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
             RPC("List", .tenant((.volume, .read)), .get("volumes")),
             RPC("Delete", .tenant((.volume, .delete)), .delete("volumes/{name}")),
             RPC("Resize", .tenant((.volume, .change)), .post("volumes/{name}/resize")),
+            RPC("Unprotect", .tenant((.volume, .change), (.volume, .delete)), .post("volumes/{name}/unprotect")),
             RPC("Snapshot", .tenant((.volume, .create), (.volume, .use)), .post("volumes/{name}/snapshot")),
             RPC("Attach", .tenant((.volume, .use), (.vm, .change), (.vm, .use)), .post("volumes/{name}/attach")),
             RPC("Detach", .tenant((.volume, .use), (.vm, .change), (.vm, .use)), .post("volumes/{name}/detach")),
@@ -82,6 +83,33 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
             volume.metadata.id, to: size, node: context.settings.node,
             requestID: context.requestID(request.requestID))
         return mutation(changed.volume, changed.operation)
+    }
+
+    package func unprotect(request: Covey_V1_UnprotectVolumeRequest, context call: ServerContext) async throws
+        -> Covey_V1_Volume
+    {
+        guard request.replica || request.backups else {
+            throw CoveyError(.invalid, "the request changes nothing", remedy: "name the replica, the backups or both")
+        }
+        let volume = try await volume(request.tenant, request.name)
+        for user in volume.spec.attachments {
+            let spec = try await context.repositories.machines.get(user.machine).spec
+            if request.replica, spec.replicationInterval != nil {
+                throw CoveyError(
+                    .conflict, "vm \(user.name) replicates volume \(volume.metadata.name)",
+                    remedy: "end that: covey vm set \(user.name) --no-ha")
+            }
+            if request.backups, spec.backups != nil, !user.readOnly {
+                throw CoveyError(
+                    .conflict, "the schedule of vm \(user.name) backs up volume \(volume.metadata.name)",
+                    remedy: "remove it: covey backup schedule \(spec.service?.name ?? user.name) --off")
+            }
+        }
+        let changed = try await context.repositories.volumes.updateStatus(volume.metadata.id) { status in
+            if request.replica { status.replication = nil }
+            if request.backups { status.backups = nil }
+        }
+        return Covey_V1_Volume(changed)
     }
 
     package func snapshot(

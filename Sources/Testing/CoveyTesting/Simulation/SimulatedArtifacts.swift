@@ -3,7 +3,9 @@ package import CoveyStorage
 internal import CoveySystem
 
 /// Images, kernels and disks of a simulated host: names instead of bytes.
-package struct SimulatedArtifacts: ImageLibrary, KernelLibrary, LayeringDiskStore, MachineDiskStore {
+package struct SimulatedArtifacts: ImageLibrary, KernelLibrary, LayeringDiskStore, MachineDiskStore, ImageRemover,
+    KernelRemover, DiskRemover, LayerRemover
+{
     private let host: SimulatedHost
     private let tools: String
 

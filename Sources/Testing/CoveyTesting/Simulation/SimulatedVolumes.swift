@@ -4,7 +4,7 @@ internal import CoveySystem
 internal import Glibc
 
 /// Volumes of a simulated host: small files that hold their format's name.
-package struct SimulatedVolumes: VolumeLibrary {
+package struct SimulatedVolumes: VolumeLibrary, VolumeRemover {
     private let host: SimulatedHost
     private let folder: String
 

@@ -24,7 +24,7 @@ final class CommandExecHook: MessageHook, ReconcileHook {
     func reconcile(_ machine: VirtualMachine) async throws {
         let spec = machine.spec
         awaited = spec.commandExec
-        guard let awaited, spec.removeWhenStopped, !spec.protected, !spec.deleting, let run = vm.run?.state,
+        guard let awaited, spec.removeWhenStopped, !spec.isProtected, !spec.deleting, let run = vm.run?.state,
             run.isServing, !run.isPaused
         else {
             due = nil
@@ -39,6 +39,6 @@ final class CommandExecHook: MessageHook, ReconcileHook {
             : (channel == nil ? self.due : nil) ?? now + Self.patience
         self.due = due
         guard now >= due else { return vm.alarms.wake(by: due) }
-        try await vm.store.updateSpec { if !$0.protected { ($0.wanted, $0.deleting) = (.stopped, true) } }
+        try await vm.store.updateSpec { if $0.markDeleted(because: .finished) { $0.wanted = .stopped } }
     }
 }

@@ -34,10 +34,9 @@ final class ExpiryHook: PreplanHook, PlanHook, ProgressHook, ReconcileHook {
             try await vm.store.updateSpec { [now = vm.clock.now()] spec in
                 // The TTL may have been extended.
                 guard let instant = spec.expiresAt, now >= instant else { return }
-                guard !spec.protected || !spec.isDeletedAtExpiry else {
+                guard spec.expire() else {
                     throw CoveyError(.conflict, "it is protected against deletion", remedy: "covey vm protect --off")
                 }
-                spec.expire()
             }
             try vm.faults.reach("expire.recorded")
         } catch let error as CoveyError where error.code == .conflict || error.code == .denied {

@@ -38,7 +38,7 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
         // A cancellation changes the spec. The operation ends when the VM has converged.
         switch operation.spec.kind {
         case .createMachine, .cloneMachine:
-            try await vm.store.updateSpec { $0.deleting = true }
+            try await vm.store.updateSpec { $0.markDeleted(because: .failedCreation) }
         case .startMachine, .restartMachine:
             let machine = try await vm.store.load()
             let isRestored = machine.beginsAsCopy && machine.isItsOwnOrigin
@@ -118,7 +118,7 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
             }
             operations[operation.metadata.id] = nil
         }
-        try await vm.store.updateSpec { $0.deleting = true }
+        try await vm.store.updateSpec { $0.markDeleted(because: .failedCreation) }
     }
 
     private struct Verdict {

@@ -34,7 +34,7 @@ final class SnapshotScheduleHook: ReconcileHook {
                 continue
             }
             _ = try await snapshots.requestRemoval(
-                old.metadata.id, node: vm.node.id, requestID: "schedule-\(old.metadata.id)")
+                old.metadata.id, node: vm.node.id, requestID: "schedule-\(old.metadata.id)", isExpired: true)
         }
         var left = taken.last.map { schedule.every - now.since($0.moment) } ?? .zero
         if left <= .zero {

@@ -23,7 +23,7 @@ struct ForkCopies: Sendable {
         for machine in try await machines.list()
         where machine.spec.origin?.template == template && !machine.spec.deleting {
             do {
-                try await machines.writer(machine.metadata.id).updateSpec { $0.deleting = true }
+                try await machines.writer(machine.metadata.id).updateSpec { $0.markDeleted(because: .failedCreation) }
             } catch is MachineRebound {
                 // It is the copy that has moved, which must not stop the source's worker.
                 continue

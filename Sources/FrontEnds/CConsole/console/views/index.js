@@ -15,6 +15,7 @@ import { taskFilesView } from "./task-files.js";
 import { taskView } from "./task.js";
 import { tasksView } from "./tasks.js";
 import { tokensView } from "./tokens.js";
+import { trashView } from "./trash.js";
 import { vmView } from "./vm.js";
 import { vmsView } from "./vms.js";
 import { volumesView } from "./volumes.js";
@@ -48,6 +49,7 @@ export const sections = [
     entries: [
       { view: nodesView, key: "n", icon: "M4 4h16v6H4zM4 14h16v6H4zM7.5 7h1M7.5 17h1" },
       { view: eventsView, key: "e", icon: "M3 12h4l3-7 4 14 3-7h4" },
+      { view: trashView, key: "x", icon: "M4 7h16M9 7V4h6v3M6 7l1 13h10l1-13" },
     ],
   },
   {

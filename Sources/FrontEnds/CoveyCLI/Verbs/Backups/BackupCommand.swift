@@ -27,7 +27,8 @@ private struct BackupCreateCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "create", abstract: "Back up a VM's disks and volumes, and print the backup's ID.",
         discussion: """
-            A running VM is flushed, and keeps running. All disks are from one instant.
+            A running VM is flushed, and keeps running. All disks are from one instant. Each VM of a service gets a \
+            backup of its own.
 
             Example: covey backup create db
             """)
@@ -35,11 +36,25 @@ private struct BackupCreateCommand: ClientVerb {
     @OptionGroup var global: GlobalOptions
     @OptionGroup var store: BackupStoreOption
 
-    @Argument(help: "The VM.")
+    @Argument(help: "The VM or service.")
     var vm: String
 
-    func perform(with client: CoveyClient) async throws {
-        let operation = try await client.backups.create(of: vm, in: store.name)
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        guard let service = try await client.service(insteadOfMachine: vm) else {
+            try await backUp(vm, with: client)
+            return 0
+        }
+        let machines = service.status.replicas.filter { $0.state != .leaving }.map(\.name)
+        guard !machines.isEmpty else {
+            throw CoveyError(
+                .conflict, "service \(vm) has no VM to back up",
+                remedy: "start one: covey service update \(vm) --replicas 1")
+        }
+        return try await forEach(machines) { try await backUp($0, with: client) }
+    }
+
+    private func backUp(_ machine: String, with client: CoveyClient) async throws {
+        let operation = try await client.backups.create(of: machine, in: store.name)
         if let id = operation.spec.backup?.machine { warnOfOmissions(try await client.machines.get("\(id)")) }
         try await client.finishShowing(operation, quiet: global.quiet)
         let id = operation.spec.targetID
@@ -51,10 +66,10 @@ private struct BackupCreateCommand: ClientVerb {
 /// `covey backup schedule`.
 private struct BackupScheduleCommand: ClientVerb {
     static let configuration = CommandConfiguration(
-        commandName: "schedule", abstract: "Schedule periodic backups of a VM.",
+        commandName: "schedule", abstract: "Schedule periodic backups of a VM, or of each VM of a service.",
         discussion: """
             The first backup begins immediately, and a stopped VM is backed up once. Only scheduled backups count toward \
-            --keep and are deleted by it.
+            --keep and are deleted by it. The next VM that writes to the same volumes continues the schedule.
 
             Example: covey backup schedule db --every 1h --keep 48
             """)
@@ -71,7 +86,7 @@ private struct BackupScheduleCommand: ClientVerb {
     @Flag(help: "Remove the schedule and keep existing backups.")
     var off = false
 
-    @Argument(help: "The VM.")
+    @Argument(help: "The VM or service.")
     var vm: String
 
     func validate() throws {
@@ -82,6 +97,12 @@ private struct BackupScheduleCommand: ClientVerb {
     }
 
     func perform(with client: CoveyClient) async throws {
+        if try await client.service(insteadOfMachine: vm) != nil {
+            let service = try await client.backups.schedule(
+                service: vm, in: store.name, every: every?.duration, keep: keep ?? 0)
+            if !off { warnOfOmissions(service.template) }
+            return try global.printed.mutated(service, name: service.metadata.name)
+        }
         let machine = try await client.backups.schedule(vm, in: store.name, every: every?.duration, keep: keep ?? 0)
         if !off { warnOfOmissions(machine) }
         try global.printed.mutated(machine, name: machine.metadata.name)
@@ -101,7 +122,7 @@ private struct BackupListCommand: ClientVerb {
     @OptionGroup var global: GlobalOptions
     @OptionGroup var store: BackupStoreOption
 
-    @Argument(help: "List only the backups of this VM, which need not exist any more.")
+    @Argument(help: "List only the backups of this VM or service, which need not exist any more.")
     var vm: String?
 
     func perform(with client: CoveyClient) async throws -> Int32 {
@@ -156,6 +177,17 @@ private struct BackupRemoveCommand: ClientVerb {
             let backup = try await client.backups.delete(id, in: store.name)
             try global.printed.mutated(backup, name: backup.id.description)
         }
+    }
+}
+
+extension CoveyClient {
+    /// The service with a name, unless a VM has it. For a caller who may not read them, the daemon decides.
+    fileprivate func service(insteadOfMachine name: String) async throws -> ReplicatedService? {
+        do {
+            guard let service = try await ifFound({ try await services.get(name) }) else { return nil }
+            let machine = try await ifFound { try await machines.get(name) }
+            return machine?.metadata.name == name ? nil : service
+        } catch let error as CoveyError where [.denied, .unsupported, .invalid].contains(error.code) { return nil }
     }
 }
 

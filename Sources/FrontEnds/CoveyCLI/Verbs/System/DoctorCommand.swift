@@ -75,10 +75,7 @@ struct DoctorCommand: Verb {
         }
         let columns: [Column<Leak>] = [
             Column("ID") { $0.id }, Column("KIND") { $0.kind },
-            Column("WAS") { leak in
-                let tenant = leak.tenant.flatMap { $0 == "\(Tenant.standard)" ? nil : " (\($0))" }
-                return leak.resource.map { $0 + (tenant ?? "") } ?? "-"
-            },
+            Column("WAS") { $0.origin },
             Column("MODIFIED") { $0.modifiedAt?.inSeconds ?? "-" }, Column("SIZE") { $0.size?.rounded ?? "-" },
             Column("NAME") { $0.name }, Column("REASON") { $0.reason },
         ]

@@ -19,7 +19,8 @@ private struct SystemDiskCommand: ClientVerb {
         commandName: "df", abstract: "Show the node's disk usage.",
         discussion: """
             RECLAIMABLE is space used by unused resources. Free images and blobs with `covey image prune --all`. \
-            Delete unused kernels, unattached volumes and stopped VMs with their rm commands.
+            Delete unused kernels, unattached volumes and stopped VMs with their rm commands, and \
+            superseded data with `covey trash purge --superseded`.
 
             Example: covey system df
             """)

@@ -8,7 +8,8 @@ struct VolumeCommand: AsyncParsableCommand {
         commandName: "volume", abstract: "Manage persistent volumes.", discussion: "Example: covey volume ls",
         subcommands: [
             VolumeListCommand.self, VolumeCreateCommand.self, VolumeAttachCommand.self, VolumeDetachCommand.self,
-            VolumeResizeCommand.self, VolumeSnapshotCommand.self, VolumeInspectCommand.self,
+            VolumeResizeCommand.self, VolumeUnprotectCommand.self, VolumeSnapshotCommand.self,
+            VolumeInspectCommand.self,
             VolumeRemoveCommand.self, VolumeExportCommand.self, VolumeImportCommand.self,
         ])
 }

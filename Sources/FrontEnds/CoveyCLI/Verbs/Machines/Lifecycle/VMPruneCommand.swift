@@ -28,7 +28,7 @@ struct VMPruneCommand: ClientVerb {
     static func isUnused(_ machine: VirtualMachine) -> Bool {
         let spec = machine.spec
         guard machine.status.phase == .stopped || machine.status.phase == .failed else { return false }
-        if spec.protected || spec.startAtBoot || spec.pool != nil || machine.willRunAgain { return false }
+        if spec.isProtected || spec.startAtBoot || spec.pool != nil || machine.willRunAgain { return false }
         return machine.metadata.labels[WorkspaceNames.Label.name] == nil
     }
 

@@ -1,0 +1,174 @@
+internal import CoveyModel
+internal import CoveyRepositories
+internal import CoveyStorage
+internal import CoveySystem
+internal import Glibc
+internal import Logging
+
+/// Lists, expires, purges and restores the entries of the ``Trash``.
+final class TrashController: Sendable {
+    /// How often the free space is read while there are entries.
+    private static let interval = Duration.seconds(5)
+
+    private let recovery: DataRecovery
+    private let diskLeft: (@Sendable () throws -> ByteCount)?
+    /// Nothing may be removed while it is restored.
+    private let turns = Turns<String>()
+    private var node: NodeContext { recovery.inventory.node }
+
+    init(_ recovery: DataRecovery, diskLeft: (@Sendable () throws -> ByteCount)?) {
+        self.recovery = recovery
+        self.diskLeft = diskLeft
+    }
+
+    /// Removes the entries that an earlier daemon did not finish. It precedes all other work.
+    func open() async throws {
+        for path in try await paths() where path.hasPrefix("\(parentFolder(path))/\(Trash.staging)") {
+            try await node.gate.discard(.directory(path), because: .incomplete)
+        }
+    }
+
+    /// Evicts entries until it is cancelled.
+    func run() async throws {
+        let additions = node.gate.trash.additions
+        additions.continuation.yield()
+        for await _ in additions.stream {
+            var known: [String: TrashEntry] = [:]
+            repeat {
+                do { known = try await evict(known: known) } catch {
+                    try Task.checkCancellation()
+                    node.logger.warning("cannot empty the trash", metadata: ["error": "\(error)"])
+                }
+                if !known.isEmpty { try await node.clock.sleep(Self.interval) }
+            } while !known.isEmpty
+        }
+    }
+
+    func list() async throws -> [Leak] {
+        try await node.trashEntries().map { entry in
+            var leak = Leak(
+                id: entry.id, kind: entry.kind.rawValue, name: entry.path,
+                reason: entry.record?.reason ?? "its description cannot be read")
+            leak.resource = entry.record?.note.name.map { "\(entry.kind.rawValue) \($0)" }
+            leak.tenant = entry.record?.note.tenant
+            leak.modifiedAt = entry.record?.at
+            leak.expiresAt = entry.record?.at.advanced(by: node.settings.trashTime)
+            leak.size = entry.size
+            return leak
+        }
+    }
+
+    /// Errors: ``ErrorCode/notFound``.
+    func purge(_ id: String) async throws {
+        try await with(id) { try await node.gate.discard(.directory($0.path), because: .requested) }
+        try await recovery.layers.collect()
+    }
+
+    /// See ``NodeAgent/recover(_:as:in:)``.
+    func restore(_ id: String, as name: String?, in tenant: Tenant?) async throws -> ResourceReference {
+        try await with(id) { entry in
+            let restored = try await restore(entry, as: name, in: tenant)
+            try await node.gate.discard(.directory(entry.path), because: .installed)
+            return restored
+        }
+    }
+
+    private func paths() async throws -> [String] { try await node.pool.run { [node] in try node.gate.trash.paths() } }
+
+    private func with<T: Sendable>(_ id: String, _ body: (TrashEntry) async throws -> T) async throws -> T {
+        try await turns.run(id) {
+            guard let entry = try await node.trashEntries().first(where: { $0.id == id }) else {
+                throw CoveyError.notFound("trash entry", id, remedy: "list them: covey trash ls")
+            }
+            return try await body(entry)
+        }
+    }
+
+    /// Returns the entries that are left and can expire.
+    private func evict(known: [String: TrashEntry]) async throws -> [String: TrashEntry] {
+        let paths = try await paths()
+        var entries = try await node.pool.run {
+            Dictionary(uniqueKeysWithValues: paths.compactMap { known[$0] ?? TrashEntry(at: $0) }.map { ($0.path, $0) })
+        }.filter { $0.value.record != nil }
+        let items = entries.values.compactMap { entry in
+            entry.record.map {
+                TrashPolicy.Item(path: entry.path, tenant: $0.note.tenant ?? "", at: $0.at, size: entry.size)
+            }
+        }
+        guard !items.isEmpty else { return [:] }
+        let free = try await node.pool.run { [diskLeft] in try diskLeft?() }
+        let policy = TrashPolicy(time: node.settings.trashTime, limit: node.settings.trashLimit)
+        let evicted = policy.evictions(among: items, free: free, at: node.clock.now())
+        for item in evicted {
+            guard let entry = entries.removeValue(forKey: item.path), !turns.isTaken(entry.id) else { continue }
+            try await turns.run(entry.id) { try await node.gate.discard(.directory(entry.path), because: .evicted) }
+        }
+        if !evicted.isEmpty { try await recovery.layers.collect() }
+        return entries
+    }
+
+    private func restore(_ entry: TrashEntry, as name: String?, in tenant: Tenant?) async throws -> ResourceReference {
+        var path = entry.path
+        if entry.kind == .volume { path += "/\(TrashEntry.volumeName)" }
+        let data = NodeInventory.Quarantined(
+            entry: NodeInventory.Entry(kind: entry.kind, id: "\(entry.subject)", path: path, suffix: ".trash"),
+            reason: "", note: entry.record?.note ?? DataNote())
+        if entry.kind == .snapshot { return try await restoreSnapshot(entry, data, as: name, in: tenant) }
+        try await separate(entry)
+        let raw = "\(entry.path)/\(TrashEntry.replicaRoot)"
+        if let digest = entry.record?.imageDigest, fileExists(raw) {
+            try await recovery.disks.install(raw, at: "\(entry.path)/root", imageDigest: digest)
+            try await node.pool.run { try removeFile(raw) }
+        }
+        return try await recovery.recover(data, as: name, in: tenant)
+    }
+
+    /// Copies the files that are still in use elsewhere, as after a revert that failed.
+    private func separate(_ entry: TrashEntry) async throws {
+        for name in try await node.pool.run({ try listFiles(in: entry.path) }) {
+            let path = "\(entry.path)/\(name)"
+            guard try await node.pool.run({ try FileIdentity(path).isShared }) else { continue }
+            try await recovery.inventory.volumes.duplicate(path, to: "\(entry.path)/copy")
+            _ = try await node.pool.run { try check("rename", path) { rename("\(entry.path)/copy", path) } }
+        }
+    }
+
+    /// A snapshot keeps its id, so its files return to their place first.
+    private func restoreSnapshot(
+        _ entry: TrashEntry, _ data: NodeInventory.Quarantined, as name: String?, in tenant: Tenant?
+    ) async throws -> ResourceReference {
+        let id: TemplateID = entry.subject.retyped()
+        let layout = node.layout
+        if let other = try await ifFound({ try await recovery.inventory.repositories.snapshots.get(id.snapshot) }) {
+            throw CoveyError(
+                .conflict, "it is a copy of snapshot \(other.metadata.name), which exists", remedy: "use that one")
+        }
+        try await recovery.layers.withChainsLocked {
+            try await node.pool.run {
+                for file in try listFiles(in: entry.path) where file != TrashEntry.recordName {
+                    let target = "\(layout.snapshots)/\(file)"
+                    try makeFolder(parentFolder(target))
+                    try removeFile(target)
+                    try check("link", target) { link("\(entry.path)/\(file)", target) }
+                }
+                try syncFolders(below: layout.snapshots)
+            }
+        }
+        do { return try await recovery.recover(data, as: name, in: tenant) } catch let error as CoveyError
+            where !error.isOutage
+        {
+            try await node.gate.discard(.snapshot(id), because: .incomplete)
+            throw error
+        }
+    }
+}
+
+extension NodeContext {
+    /// The complete entries of the trash, the oldest first.
+    func trashEntries() async throws -> [TrashEntry] {
+        let entries = try await pool.run { [gate] in try gate.trash.paths().compactMap { TrashEntry(at: $0) } }
+        return entries.sorted {
+            ($0.record?.at.milliseconds ?? 0, $0.path) < ($1.record?.at.milliseconds ?? 0, $1.path)
+        }
+    }
+}
