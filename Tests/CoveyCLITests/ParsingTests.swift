@@ -127,7 +127,7 @@ import Testing
                     "vm", "image", "kernel", "volume", "network", "node", "registry", "operation", "config", "system",
                     "workspace", "snapshot", "pool", "cluster", "tenant", "quota", "audit", "context", "auth", "token",
                     "service",
-                    "role", "task", "docker", "e2b", "backup", "secret",
+                    "role", "task", "docker", "e2b", "backup", "secret", "trash",
                 ]
                 .contains(
                     words[0])

@@ -49,7 +49,7 @@ enum MethodCoverage {
             "they need restic, and change no existing disk; BackupTests and LongBackupTests run them",
             "Backups/RemoveStore Backups/Verify"
         ),
-        ("it gives up what the histories demand; VolumeProtectionTests runs it", "Volumes/Unprotect"),
+        ("it gives up what the histories demand; HistoryTests/unreplicatedWriter runs it", "Volumes/Unprotect"),
         (
             "they need etcd members and the CA, which simulated hosts lack; LongClusterTests runs them",
             "Cluster/Initialize Cluster/Leave Cluster/RotateCA"

@@ -326,6 +326,8 @@ struct PublishedPortsTests {
         ).image
         spec.imageID = image.metadata.id
         spec.volumes = mounts
+        // The status of each volume is written too.
+        spec.backups = try BackupSchedule(store: "s", every: .seconds(60), keep: 1, since: fixture.repositories.now())
         for number in 0..<Networks.interfaceLimit {
             let network = try await fixture.network("n\(number)", "10.9\(number).0.0/24", six: .auto)
             spec.networks.append(

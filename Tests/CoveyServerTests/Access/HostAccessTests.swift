@@ -56,7 +56,7 @@ struct HostAccessTests {
         ("Snapshots/Replicate", .uses(["name=job&node=a"])),
         ("Pools/Create", .uses(["name=copy&snapshot=job&size=1"])),
         ("Services/Update", .uses(["name=shop&force=true"])),
-        ("Services/Rollback", .uses(["name=shop"])),
+        ("Services/Rollback Backups/ScheduleService", .uses(["name=shop"])),
         (
             "Services/Create",
             .uses([#"{"name":"new","vm":{"image":"base","volumes":[{"volume":"of-task","path":"/v"}]}}"#])
@@ -98,6 +98,7 @@ struct HostAccessTests {
         ("VirtualMachines/GetFigures", .manages("names=job")),
         ("VirtualMachines/Rename", .manages("name=job&newName=job")),
         ("Volumes/Get Volumes/Delete", .manages("name=of-vm")),
+        ("Volumes/Unprotect", .manages("name=of-vm&backups=true")),
         ("Volumes/Resize", .manages("name=of-vm&sizeBytes=67108864")),
         ("Pools/Delete Snapshots/Delete Tasks/Delete VirtualMachines/Delete", .manages("name=job")),
         (
@@ -116,7 +117,8 @@ struct HostAccessTests {
             Cluster/DeleteToken Tenants/Create Tenants/Get Tenants/List Tenants/Delete Tenants/SetQuota \
             Tenants/SetReach Auth/WhoAmI Auth/Login Auth/CanI Auth/ListPermissions Auth/CreateLoginURL Auth/GetCA \
             Auth/RotateCA Tokens/Create Tokens/List Tokens/Delete Roles/Create Roles/List Roles/Delete Roles/Grant \
-            Roles/Revoke Monitoring/RecoverLeak Auth/Logout Auth/Exchange Audit/List Audit/Verify Auth/OpenListener
+            Roles/Revoke Monitoring/RecoverLeak Auth/Logout Auth/Exchange Audit/List Audit/Verify \
+            Auth/OpenListener Monitoring/ListTrash
             """, .unrelated
         ),
     ]

@@ -156,7 +156,11 @@ struct Draft {
     mutating func delete(_ key: StoreKey) { operations.append(.delete(key)) }
 
     /// Asks that a key stands as it was read.
-    mutating func expect(_ entry: StoreEntry) { compares.append(.modRevision(entry.key, entry.modRevision)) }
+    mutating func expect(_ entry: StoreEntry) {
+        let compare = Compare.modRevision(entry.key, entry.modRevision)
+        // A transaction has room for only 128.
+        if !compares.contains(compare) { compares.append(compare) }
+    }
 
     var transaction: Transaction { Transaction(compares: compares, success: operations, failure: probes) }
 }

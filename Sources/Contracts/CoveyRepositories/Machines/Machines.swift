@@ -217,8 +217,8 @@ package struct Machines: ResourceRepository {
                 guard run.state == .finished else { throw Runs.unfinished(loaded.record.name, run) }
             }
             // What one transaction cannot hold goes first.
-            let rest = runs.suffix(32)
-            for entry in runs.dropLast(32) {
+            let rest = runs.suffix(16)
+            for entry in runs.dropLast(16) {
                 _ = try await core.store.transact(Transaction(success: [.delete(entry.key)]))
             }
             for entry in rest { draft.delete(entry.key) }

@@ -1,0 +1,103 @@
+import CoveyHistories
+import CoveyModel
+import Testing
+
+// A volume's backups outlive its VM.
+extension HistoryTests {
+    private func stack(_ version: Int, _ keys: String = "") -> String {
+        """
+        stack: shop
+        volumes:
+          data: { size: 16M }
+        machines:
+          db: { image: img, memory: 128M, disk: 32M, args: [sleep, v\(version)], volumes: ["data:/data"]\(keys) }
+        """
+    }
+
+    @Test("apply declares a schedule, a replacement keeps it and the failover options, and old backups expire")
+    func backupsOfReplaced() async throws {
+        try await Scenario.with { scenario in
+            #expect(try await scenario.apply(stack(1, ", backupEvery: 1m"), exits: 2).contains("backupKeep"))
+            let unknown = stack(1, ", backupEvery: 1m, backupKeep: 2, backupStore: none")
+            #expect(try await scenario.apply(unknown, exits: 3).contains("backup store none"))
+            try await scenario.apply(stack(1, ", backupEvery: 1m, backupKeep: 2"))
+            try await scenario.covey("vm set db --ha --replicate 1h")
+            try await scenario.until("two backups") { _ in try await scenario.backups().count == 2 }
+            let old = try await scenario.machine("db")
+            try await scenario.apply(stack(2))
+            let new = try await scenario.machine("db")
+            #expect(new.metadata.id != old.metadata.id)
+            #expect(new.spec.backups == old.spec.backups)
+            #expect(new.spec.replicationInterval == .seconds(3600))
+            try await scenario.until("the old ones expire") { _ in
+                try await scenario.backups().map(\.vmID) == [new.metadata.id, new.metadata.id]
+            }
+            try await scenario.apply(stack(2, ", backupEvery: none"))
+            #expect(try await scenario.machine("db").spec.backups == nil)
+            #expect(try await scenario.volume("data").status.backups == nil)
+        }
+    }
+
+    @Test("a service's schedule covers each of its VMs, and one that is scaled away is backed up first")
+    func backupsOfService() async throws {
+        try await Scenario.with { scenario in
+            try await scenario.covey(
+                "service create --name db --min-ready 2s \(Scenario.size) --volume data:/data img")
+            try await scenario.covey("backup schedule db --every 1h --keep 1")
+            try await scenario.covey("service update db --replicas 2")
+            try await scenario.until("both are backed up") { $0.machines.count { $0.holds(.backedUp) } == 2 }
+            #expect(try await scenario.covey("backup create db").split(separator: "\n").count == 2)
+            #expect(try await scenario.backups("db").count == 4)
+            let second = try await scenario.writer(of: "db-data-2")
+            #expect(
+                try await scenario.covey("backup schedule \(second.metadata.name) --off", exits: 4).contains(
+                    "service db"))
+            try await scenario.write("last", to: second)
+            try await scenario.covey("service update -d db --replicas 1")
+            try await scenario.until("it is gone") { $0.machines.count == 1 }
+            #expect(try await scenario.volume("db-data-2").status.backups?.unsavedSince == nil)
+            let last = try #require(try await scenario.backups("db").last)
+            try await scenario.covey("backup restore \(last.id) --as back")
+            #expect(try await scenario.read(try await scenario.machine("back")) == "last")
+            try await scenario.covey("backup schedule db --off")
+            let records = try await scenario.records
+            #expect(records.machines.allSatisfy { $0.spec.backups == nil })
+            #expect(records.volumes.allSatisfy { $0.status.backups == nil })
+        }
+    }
+
+    @Test("a stopped VM is backed up again when its backup is removed, or its store is replaced")
+    func backupsOfStopped() async throws {
+        try await Scenario.with { scenario in
+            for line in [
+                "vm create --name db \(Scenario.size) img", "vm stop db", "backup schedule db --every 1h --keep 1",
+            ] {
+                try await scenario.covey(line)
+            }
+            let first = try await scenario.eventually("a backup") { _ in try await scenario.backups().first }
+            try await scenario.covey("backup rm \(first.id)")
+            try await scenario.until("another") { _ in try await !scenario.backups().isEmpty }
+            try await scenario.addStore(at: "elsewhere")
+            try await scenario.until("one in the new store") { _ in try await !scenario.backups().isEmpty }
+            try await scenario.until("it says so") { $0.machines.allSatisfy { $0.holds(.backedUp) } }
+        }
+    }
+
+    @Test("a volume with unsaved writes and no VM is reported until its schedule is removed")
+    func backupsWithoutMachine() async throws {
+        try await Scenario.with { scenario in
+            for line in [
+                "volume create data --size 16M", "vm create --name db \(Scenario.size) --volume data:/data img",
+                "backup schedule db --every 1m --keep 1",
+            ] { try await scenario.covey(line) }
+            #expect(try await scenario.covey("volume unprotect data --backups", exits: 4).contains("vm db"))
+            try await scenario.covey("vm rm -f db")
+            let warning = "volume data has writes that no backup has"
+            #expect(try await !scenario.covey("cluster status").contains(warning))
+            try await scenario.fleet.pass(.seconds(125))
+            #expect(try await scenario.covey("cluster status").contains(warning))
+            try await scenario.covey("volume unprotect data --backups")
+            #expect(try await !scenario.covey("cluster status").contains(warning))
+        }
+    }
+}
