@@ -66,6 +66,7 @@ mount_root() {
 }
 
 leftovers() {
+    covey trash purge --superseded >/dev/null
     pgrep -x 'firecracker|qemu-system-x86'
     pgrep -f 'sleep infinity'
     losetup --list | grep "$root"

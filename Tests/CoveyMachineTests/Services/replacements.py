@@ -33,7 +33,7 @@ class Replacement:
         covey(f"backup store add offsite {hosts.DIRECTORY}/backups --password-file {key}")
 
     def machines(self):
-        found = read("vm ls -a", self.on)["items"]
+        found = read("vm ls", self.on)["items"]
         return [vm for vm in found if any(mount["volume"] == self.volume for mount in vm["spec"].get("volumes", []))]
 
     def writer(self):

@@ -47,7 +47,7 @@ extension TestHost {
     fileprivate func strayVolumes() async throws -> [String] {
         let bytes = try await succeed("volume", "ls", "-o", "json").bytes
         let known = try JSONDecoder().decode(ItemList<VolumeView>.self, from: Data(bytes)).items.map(\.metadata.id)
-        return try listFolder("\(root)/volumes").filter { !known.contains($0) }
+        return try listFolder("\(root)/volumes").filter { !known.contains($0) && $0 != ".trash" }
     }
 }
 

@@ -81,6 +81,7 @@ struct SharedHost: Sendable {
         var leaks: [String] = []
         do {
             try await eventually("nothing has leaked") {
+                try await host.emptyTrash()
                 leaks = try await host.succeed("doctor", "--leaks", "-q").lines
                 leaks += try host.leftOfMachines()
                 return leaks.isEmpty

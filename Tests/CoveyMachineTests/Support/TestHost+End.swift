@@ -39,9 +39,13 @@ extension TestHost {
             guard outcome.code == 0 || outcome.code == 3 else { throw CoveyError(.failure, "vm rm -f: \(outcome)") }
         }
         try await eventually("no machine is left") { try await succeed("vm", "ls", "-q").lines.isEmpty }
+        try await emptyTrash()
         let leaks = try await succeed("doctor", "--leaks", "-q").lines
         guard leaks.isEmpty else { throw CoveyError(.failure, "leaks: \(leaks)") }
     }
+
+    /// It fails for nodes that are off or of an older release. What that leaves here is found by ``leftOfMachines()``.
+    func emptyTrash() async throws { _ = try await run("trash", "purge", "--superseded", limit: .seconds(60)) }
 
     /// The folders of machines, by id; what several of them share lies beside them.
     func machineFolders() throws -> [String] { try listFolder("\(root)/vms").filter { !$0.hasPrefix(".") } }
@@ -55,7 +59,9 @@ extension TestHost {
             for name in try listFolder("\(root)/\(folder)")
             where ![".tasks", ".boot-templates", ".inventory"].contains(name) {
                 // These directories stay, and must be empty.
-                let isKept = [".layers", ".templates", ".snapshots", ".copies", ".disk-copies"].contains(name)
+                let isKept = [
+                    ".layers", ".templates", ".snapshots", ".copies", ".volume-copies", ".disk-copies", ".trash",
+                ].contains(name)
                 let files = isKept ? try listFolder("\(root)/\(folder)/\(name)").map { "\(name)/\($0)" } : [name]
                 found += files.filter { !Self.isTemplateGuest($0) }.map { "file \(folder)/\($0)" }
             }

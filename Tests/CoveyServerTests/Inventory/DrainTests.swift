@@ -29,9 +29,13 @@ struct DrainTests {
 
             #expect(try await cluster.drain(c).sorted() == held.map { "\($0): moved" }.sorted())
             try await until {
-                try listFolder(c.layout.machines).allSatisfy { $0.hasPrefix(".") } && listFolder(c.layout.layers) == []
+                try listFolder(c.layout.machines).allSatisfy { $0.hasPrefix(".") }
+                    && listFolder("\(c.root)/volumes") + listFolder(c.layout.snapshots) == [".trash"]
             }
-            #expect(try listFolder("\(c.root)/volumes") + listFolder(c.layout.snapshots) == [])
+            let trash = try await c.agent.trash()
+            #expect(trash.compactMap(\.resource).sorted() == ["snapshot warm", "vm nap", "vm off", "volume data"])
+            for entry in trash { try await c.agent.purge(entry.id) }
+            try await until { try listFolder(c.layout.layers) == [] }
             try await removal.check(isSilent: false)
             #expect(try await removal.perform() == [])
             try await cluster.stop(c)
