@@ -39,13 +39,14 @@ struct FormatTests {
         ["doctor", "--leaks"], ["image", "prune", "--dry-run"], ["vm", "prune", "--dry-run"], ["images"],
         ["inspect", "web"], ["tenant", "ls"], ["quota", "show"], ["audit", "ls"], ["audit", "verify"],
         ["context", "ls"], ["auth", "whoami"], ["auth", "can-i", "vm:create"], ["auth", "ca"], ["role", "ls"],
-        ["token", "ls"], ["task", "ls"], ["backup", "ls"], ["backup", "store", "ls"],
+        ["token", "ls"], ["task", "ls"], ["backup", "ls"], ["backup", "store", "ls"], ["trash", "ls"],
     ]
 
     /// What changes something, in this order; F stands for the format's name.
     private static let changes: [[String]] = [
         ["volume", "create", "v-F", "--size", "16M"], ["volume", "inspect", "v-F"],
         ["volume", "resize", "v-F", "--size", "24M"], ["volume", "snapshot", "v-F", "w-F"],
+        ["volume", "unprotect", "v-F", "--backups"],
         ["vm", "create", "m-F", "--no-start"], ["volume", "attach", "v-F", "m-F:/data"],
         ["volume", "detach", "v-F", "m-F"], ["vm", "set", "m-F", "--label", "a=b"], ["vm", "rename", "m-F", "n-F"],
         ["vm", "clone", "n-F", "c-F"], ["vm", "protect", "n-F"], ["vm", "protect", "--off", "n-F"],
@@ -85,7 +86,7 @@ struct FormatTests {
         "backup store add", "backup store rm", "backup create", "backup schedule", "backup inspect", "backup verify",
         "backup restore", "backup rm",
         "service create", "service update", "service rollback", "service inspect", "service logs", "service rm",
-        "cluster rebalance",
+        "cluster rebalance", "trash restore", "trash purge",
     ]
 
     @Test("every verb is walked, here or elsewhere")
@@ -127,7 +128,7 @@ struct FormatTests {
         let groups = [
             "vm", "image", "kernel", "volume", "network", "snapshot", "pool", "node", "operation", "system", "registry",
             "config", "tenant", "quota", "audit", "context", "auth", "token", "role", "task", "backup", "secret",
-            "service",
+            "service", "trash",
         ]
         if arguments.starts(with: ["backup", "store"]) { return arguments.prefix(3).joined(separator: " ") }
         if groups.contains(arguments[0]) { return arguments.prefix(2).joined(separator: " ") }

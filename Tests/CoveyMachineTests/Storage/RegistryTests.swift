@@ -154,8 +154,10 @@ struct RegistryTests {
             try await host.succeed("vm", "restart", "keeper")
             let usage = try await host.succeed("system", "df")
             let rows = usage.lines.map { $0.split(separator: " ").map { String($0) } }
-            #expect(rows.map { $0[0] } == ["KIND", "images", "blobs", "kernels", "volumes", "machines"], "\(usage)")
-            #expect(rows.dropFirst().map { $0[1] } == ["1", "3", "1", "0", "1"], "\(usage)")
+            #expect(
+                rows.map { $0[0] } == ["KIND", "images", "blobs", "kernels", "volumes", "machines", "trash"], "\(usage)"
+            )
+            #expect(rows.dropFirst().map { $0[1] } == ["1", "3", "1", "0", "1", "0"], "\(usage)")
             try await host.succeed("vm", "rm", "-f", "keeper")
             let last = try await host.succeed("image", "prune", "--all")
             #expect(last.text.contains("mine") && last.error.contains("freed"), "\(last)")

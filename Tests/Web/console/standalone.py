@@ -48,7 +48,7 @@ class Standalone(BrowserTest):
         console.log_in(url)
         self.assertNotIn("#", console.page.url)
         self.assertEqual(console.page.evaluate("document.cookie"), "")
-        self.expect_views(console, [*WORKLOAD_VIEWS, "Nodes", "Tokens", "Audit log"])
+        self.expect_views(console, [*WORKLOAD_VIEWS, "Nodes", "Trash", "Tokens", "Audit log"])
         console.page.reload()
         expect(console.heading).to_have_text("Audit log")
 
@@ -229,7 +229,7 @@ class Standalone(BrowserTest):
         console.main.get_by_role("link", name="All tenants 3 VMs").click()
         expect(console.main).to_contain_text("3 in all tenants")
         expect(console.card("Recent events")).to_contain_text("team")
-        self.expect_views(console, [*WORKLOAD_VIEWS, "Nodes", "Tokens", "Audit log"])
+        self.expect_views(console, [*WORKLOAD_VIEWS, "Nodes", "Trash", "Tokens", "Audit log"])
 
         console.go("VMs")
         console.row("db").filter(has_text="team").get_by_role("link").click()
