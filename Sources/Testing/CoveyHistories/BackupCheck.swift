@@ -24,7 +24,7 @@ struct BackupCheck {
         }
     }
 
-    /// A volume's backups go on with its next writer.
+    /// A volume's backups continue with its next writer.
     func checkSchedules(_ records: Records) throws(Violation) {
         for machine in records.machines
         where machine.spec.backups == nil && !machine.spec.removeWhenStopped && !machine.spec.deleting {

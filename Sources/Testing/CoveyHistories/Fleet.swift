@@ -143,7 +143,7 @@ package struct Violation: Error, Sendable {
         case keepsWrites = "only a crash loses writes, and only those after the reported replica"
         case keepsLastCopy = "a last copy is deleted only by a command that names or lists it"
         case keepsReplica = "planned work leaves a replicated VM or volume its replica"
-        case keepsBackups = "a volume's backups go on, whichever VM has it"
+        case keepsBackups = "a volume's backups continue, whichever VM has it"
         case expiresBackups = "a volume's old backups expire, whichever VM made them"
         case backedUpIsTrue = "BackedUp means that the store has a backup"
         case replicatedIsTrue = "Replicated means that a failover would work"

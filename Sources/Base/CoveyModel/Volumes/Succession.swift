@@ -115,7 +115,7 @@ extension VirtualMachine {
         if spec.backups == nil { schedule.keep = schedules.map(\.keep).reduce(schedule.keep, max) }
         schedule.retainsBefore = (schedules + [schedule]).compactMap(\.retainsBefore).max()
         spec.backups = schedule
-        // The rhythm and the alert go on, if the same backups have all of its volumes.
+        // The next due time and the alert carry over, if the same backups have all of its volumes.
         guard status.backup == nil, var last = offered.first?.status, offered.count == spec.writableVolumes.count,
             offered.allSatisfy({ $0.status == last && $0.schedule.store == schedule.store })
         else { return }

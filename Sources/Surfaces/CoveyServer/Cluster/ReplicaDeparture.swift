@@ -41,6 +41,7 @@ struct ReplicaDeparture: Sendable {
             while let volume = try await ifFound({ try await repositories.volumes.get(id) }), !volume.spec.deleting {
                 guard volume.replica?.node == node, let owner = volume.status.node else { return volume.replica?.node }
                 try await checkCanLeave(volume, of: owner)
+                // A watch of the volume would miss changes of its writer and of the nodes' heartbeats.
                 try await Task.sleep(for: Self.pause)
             }
             return nil
