@@ -123,7 +123,7 @@ extension VirtualMachine {
 
     /// Errors: ``ErrorCode/conflict`` if its own state keeps it on its node.
     package func checkMovable() throws(CoveyError) {
-        func refusal(_ reason: String, _ remedy: String? = "try again when that has finished") -> CoveyError {
+        func refusal(_ reason: String, _ remedy: String?) -> CoveyError {
             CoveyError(
                 .conflict, "vm \(metadata.name) cannot move: \(reason)", remedy: remedy,
                 resource: ResourceReference("vm", metadata.name))
@@ -137,10 +137,6 @@ extension VirtualMachine {
         if spec.pool != nil { throw refusal("it waits in a pool", "create the pool on the other node") }
         if spec.task != nil { throw refusal("it runs a task", "wait: it is deleted when the task's attempt ends") }
         if spec.hold != nil { throw refusal("its host is shutting down", "start the VM first") }
-        if pendingFork != nil || status.forking != nil || status.suspended?.template != nil {
-            throw refusal("a fork or snapshot of it is being taken")
-        }
-        if beginsAsCopy || spec.source != nil && status.copiedFrom == nil { throw refusal("it is being copied") }
-        if spec.volumes.contains(where: \.leaving) { throw refusal("a volume is being detached") }
+        try require(.migration, refusal: "cannot move")
     }
 }

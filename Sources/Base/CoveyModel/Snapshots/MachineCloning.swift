@@ -64,22 +64,13 @@ package struct MachineClone: Hashable, Sendable {
         guard !source.spec.deleting else {
             throw CoveyError(.conflict, "vm \(name) is being deleted", resource: resource)
         }
-        guard source.spec.source == nil || source.status.copiedFrom != nil else {
-            throw CoveyError(
-                .conflict, "the disk of vm \(name) is still being copied", remedy: "wait until the copy has finished",
-                resource: resource)
-        }
         let phase = source.status.phase
         guard phase.holdsNothing, phase != .pending || source.spec.wanted == .stopped else {
             throw CoveyError(
                 .conflict, "vm \(name) is \(phase.rawValue); its disk can only be copied while it is stopped",
                 remedy: "stop it first: covey vm stop \(name)", resource: resource)
         }
-        guard source.pendingFork?.isSnapshot != true else {
-            throw CoveyError(
-                .conflict, "a snapshot of vm \(name) is in progress", remedy: "try again when it has finished",
-                resource: resource, retryable: true)
-        }
+        try source.require(.idleCopy)
         try source.checkDiskIsWhole()
     }
 }

@@ -95,9 +95,7 @@ extension VirtualMachine {
     package func checkFork(drivers: [DriverName], isSnapshot: Bool = false) throws(CoveyError) {
         let name = metadata.name
         let resource = ResourceReference("vm", name)
-        guard !spec.deleting else {
-            throw CoveyError(.conflict, "vm \(name) is being deleted", resource: resource)
-        }
+        try require(.capture)
         guard pendingFork == nil else {
             throw CoveyError(
                 .conflict, "vm \(name) is already being forked", remedy: "try again when it has finished",

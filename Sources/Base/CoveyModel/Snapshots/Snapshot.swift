@@ -124,9 +124,7 @@ extension VirtualMachine {
         }
         let name = metadata.name
         let resource = ResourceReference("vm", name)
-        guard !spec.deleting else {
-            throw CoveyError(.conflict, "vm \(name) is being deleted", resource: resource)
-        }
+        try require(.capture)
         guard pendingFork == nil else {
             throw CoveyError(
                 .conflict, "vm \(name) is already being forked or snapshotted",

@@ -10,7 +10,7 @@ internal import Synchronization
 /// The first round of a run or of a daemon sends the whole disks, as does one after a failure. The others send changes.
 /// A final round follows a stop, and precedes the deletion of a VM whose volumes stay.
 final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, ProgressHook, ReconcileHook {
-    private enum Activity: Equatable {
+    private enum Work: Equatable {
         case check
         case round(run: Int64)
         case finalRound(volumes: [VolumeID])
@@ -29,7 +29,7 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
     private let replicator: Replicator
     private var capturing = Capturing()
     private var mayHaveOldCapture = false
-    private var activity: Activity?
+    private var work: Work?
     /// Nil until a check has succeeded, and after a failure.
     private var target: NodeID?
     /// What the VMM's dirty bitmaps are relative to.
@@ -50,7 +50,7 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
     func observe(_ milestone: RunMilestone, of run: ActiveRun) {
         guard case .attached = milestone else { return }
         (capturing, mayHaveOldCapture, base, checkDue) = (Capturing(), true, nil, .zero)
-        if case .round = activity { activity = nil }
+        if case .round = work { work = nil }
     }
 
     func adjust(_ action: MachineAction, for machine: VirtualMachine) -> MachineAction {
@@ -65,14 +65,14 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
 
     /// A start does not wait for the final round.
     func admit(_ machine: VirtualMachine) async -> Bool {
-        if case .finalRound = activity { await abort() }
+        if case .finalRound = work { await abort() }
         return true
     }
 
     /// Ends a round whose disks are about to be used by something else, or whose run is over.
     func advance(_ machine: VirtualMachine) async -> Bool {
-        switch activity {
-        case .round(let run): if run != vm.run?.generation { activity = nil }
+        switch work {
+        case .round(let run): if run != vm.run?.generation { work = nil }
         case .finalRound(let volumes): if !staysDown(machine) || volumes != machine.spec.volumeIDs { await abort() }
         case .check, nil: break
         }
@@ -83,7 +83,7 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
         if vm.slot.takeNodesChanged() { checkDue = .zero }
         let machine = try await record(stored)
         if machine.spec.deleting { return await finishBeforeDeletion(machine) }
-        guard machine.spec.isHighlyAvailable, activity == nil else { return }
+        guard machine.spec.isHighlyAvailable, work == nil else { return }
         if let run = vm.run, mayHaveOldCapture, machine.spec.replicationInterval != nil {
             mayHaveOldCapture = false
             vm.post(Reconcile())
@@ -100,10 +100,10 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
     }
 
     func finish(_ result: Result<Replicator.Step, CoveyError>) {
-        let wasCheck = activity == .check
+        let wasCheck = work == .check
         // It gets one attempt.
-        if case .finalRound = activity, deletionDue != nil { deletionDue = .zero }
-        activity = nil
+        if case .finalRound = work, deletionDue != nil { deletionDue = .zero }
+        work = nil
         switch result {
         case .success(.checked(let node, let blocker, let shortage)):
             target = node
@@ -135,20 +135,17 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
         let due = deletionDue ?? vm.clock.uptime() + Self.deletionLimit
         deletionDue = due
         vm.alarms.wake(by: due)
-        if case .finalRound = activity { return }
+        if case .finalRound = work { return }
         await abort()
-        activity = .finalRound(volumes: machine.spec.volumeIDs)
+        work = .finalRound(volumes: machine.spec.volumeIDs)
         launch { [replicator] in try await replicator.sendFinal(machine, to: holder) }
     }
 
     private func canSend(_ machine: VirtualMachine) -> Bool {
-        // A round would leave out a volume that is being detached, before that has taken its replica along.
-        guard !machine.spec.volumes.contains(where: \.leaving) else { return false }
         guard let run = vm.run else {
             return staysDown(machine) && machine.spec.replicationInterval != nil && !replicator.loans.isExclusive(vm.id)
         }
-        return hasBooted(run, machine) && !run.state.isGoingDown && !run.state.isSaving && !machine.status.isKept
-            && !machine.spec.endsSuspended && machine.pendingFork == nil && machine.pendingMigration == nil
+        return hasBooted(run, machine) && !run.state.isGoingDown && !run.state.isSaving && machine.allows(.replicaRound)
     }
 
     /// An adopted guest that is paused, or whose agent is down, does not report that it serves. Its record decides.
@@ -162,17 +159,16 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
 
     /// Whether it has no run, and nothing is about to use its disks.
     private func staysDown(_ machine: VirtualMachine) -> Bool {
-        vm.slot.presence == .none && machine.isOver(at: vm.clock.now()) && !machine.beginsAsCopy
-            && machine.pendingFork == nil && machine.pendingMigration == nil
+        vm.slot.presence == .none && machine.isOver(at: vm.clock.now()) && machine.allows(.finalRound)
     }
 
     private func abort() async {
         await cancel()
-        activity = nil
+        work = nil
     }
 
     private func check(_ machine: VirtualMachine) {
-        activity = .check
+        work = .check
         checkDue = vm.clock.uptime() + Self.recheck * (machine.spec.replicationInterval == nil ? 6 : 1)
         launch { [replicator] in try await replicator.check(machine) }
     }
@@ -189,7 +185,7 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
 
     private func startRound(_ machine: VirtualMachine, to target: NodeID) {
         guard let run = vm.run else {
-            activity = .finalRound(volumes: machine.spec.volumeIDs)
+            work = .finalRound(volumes: machine.spec.volumeIDs)
             return launch { [replicator] in
                 try await replicator.prepare(target, for: machine)
                 return try await replicator.sendFinal(machine, to: target)
@@ -197,7 +193,7 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
         }
         // Copying the image may take long, and gets a round of its own, which holds up no snapshot or migration.
         let replicates = machine.spec.replicationInterval != nil && machine.status.standby == target
-        (activity, lastRound) = (.round(run: run.generation), vm.clock.uptime())
+        (work, lastRound) = (.round(run: run.generation), vm.clock.uptime())
         capturing.isActive.store(replicates, ordering: .releasing)
         launch(in: run) { [vm, replicator, capturing, last = base == machine.replica ? base : nil] in
             defer { capturing.isActive.store(false, ordering: .releasing) }

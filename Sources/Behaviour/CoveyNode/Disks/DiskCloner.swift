@@ -22,6 +22,7 @@ struct DiskCloner: Sendable {
                     .conflict, "vm \(name) is \(status.phase.rawValue)", remedy: "stop it first: covey vm stop \(name)",
                     resource: ResourceReference("vm", name))
             }
+            try source.require(.idleCopy)
             try source.checkDiskIsWhole()
             guard status.runGeneration > 0 else {
                 throw CoveyError(

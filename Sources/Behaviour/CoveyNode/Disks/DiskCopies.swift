@@ -140,11 +140,12 @@ final class DiskCopies: Sendable {
         _ id: MachineID, _ selection: DiskSelection, to directory: String, _ progress: @escaping Progress
     ) async throws -> CopiedDisks? {
         // Marking a VM that is known to be busy could hold up what it is doing.
-        guard try await machines.get(id).isSteady else { return nil }
+        guard try await machines.get(id).allowsLiveCopy else { return nil }
         marked.withLock { _ = $0.insert(id) }
         defer { unmark(id) }
         let machine = try await machines.writer(id).load()
-        guard machine.isSteady, let run = workers.callback?(id)?.run, run.generation == machine.status.runGeneration,
+        guard machine.allowsLiveCopy, let run = workers.callback?(id)?.run,
+            run.generation == machine.status.runGeneration,
             !run.state.isSaving, !run.state.isGoingDown
         else { return nil }
         let name = machine.metadata.name
@@ -222,10 +223,5 @@ extension CopiedDisks {
 }
 
 extension VirtualMachine {
-    /// Whether it has a run, and nothing is about to end, save or move that, or to unplug a disk.
-    var isSteady: Bool {
-        [.running, .paused].contains(status.phase) && spec.wanted != .stopped && spec.hold == nil && !status.isKept
-            && spec.restartRequest <= status.observedRestart && !spec.endsSuspended && pendingFork == nil
-            && pendingMigration == nil && !spec.volumes.contains(where: \.leaving)
-    }
+    fileprivate var allowsLiveCopy: Bool { [.running, .paused].contains(status.phase) && allows(.liveCopy) }
 }

@@ -22,11 +22,7 @@ struct IdleDisks: Sendable {
         guard !loans.isExclusive(id) else { return nil }
         return try await loans.lend(id) {
             let machine = try await machines.writer(id).load()
-            guard machine.status.phase.holdsNothing, machine.hasOwnDisk, machine.pendingFork == nil,
-                machine.pendingMigration == nil
-            else {
-                return nil
-            }
+            guard machine.status.phase.holdsNothing, machine.hasOwnDisk, machine.allows(.idleCopy) else { return nil }
             let copies = CopiedDisks(of: machine, selection, in: directory, at: node.clock.now())
             try await requireRoom(for: copies, in: directory)
             guard try await copy(copies.volumes, heldBack: id, progress: progress) else { return nil }

@@ -69,10 +69,10 @@ extension VirtualMachine {
         }
     }
 
-    /// Whether it has ended, and its node has nothing to do for it until it is changed.
+    /// Whether it has ended, and its node has nothing to do for it until it is changed. A restore waits for a start.
     func isAtRest(at now: Timestamp) -> Bool {
         status.isDown && MachinePlanner().next(spec, status, presence: .none, now: now) == .nothing
-            && pendingFork == nil && status.forking == nil && pendingMigration == nil && !spec.isHighlyAvailable
+            && activities.allSatisfy { $0 == .restore } && !spec.isHighlyAvailable
     }
 }
 

@@ -34,15 +34,15 @@ extension VirtualMachine {
         let resource = ResourceReference("vm", name)
         guard !spec.deleting else { throw CoveyError(.conflict, "vm \(name) is being deleted", resource: resource) }
         let isStarting = spec.wanted != .stopped && spec.hold == nil && spec.startRequest > status.observedStart
-        guard status.phase == .stopped || status.phase == .failed, !isStarting, pendingFork == nil,
-            status.suspended?.template == nil, spec.source == nil || status.copiedFrom != nil
-        else { return false }
+        guard status.phase == .stopped || status.phase == .failed, !isStarting else { return false }
+        let needsStart = beginsAsCopy && obstacles(to: .fileCopy) == [.restore]
+        guard needsStart || allows(.fileCopy) else { return false }
         guard status.suspended == nil else {
             throw CoveyError(
                 .conflict, "vm \(name) is suspended, and its file systems are still mounted in its saved memory",
                 remedy: "resume it, then copy: covey vm resume \(name)", resource: resource)
         }
-        guard !beginsAsCopy else {
+        guard !needsStart else {
             throw CoveyError(
                 .conflict, "vm \(name) has not been restored from its snapshot or fork yet",
                 remedy: "finish the restore: covey vm start \(name)", resource: resource)

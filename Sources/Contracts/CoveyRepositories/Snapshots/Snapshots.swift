@@ -275,11 +275,7 @@ extension VirtualMachine {
                 .conflict, "vm \(name) is \(status.phase.rawValue), and would lose the data written since the snapshot",
                 remedy: "stop it first (covey vm stop \(name)), or restore to a new VM with --as", resource: resource)
         }
-        guard pendingFork == nil else {
-            throw CoveyError(
-                .conflict, "a snapshot of vm \(name) is in progress", remedy: "try again when it has finished",
-                resource: resource, retryable: true)
-        }
+        try require(.restore)
     }
 }
 

@@ -19,9 +19,9 @@ final class SnapshotScheduleHook: ReconcileHook {
             due = nil
             return
         }
+        // A snapshot would fail a migration, and so a drain.
         guard let run = vm.run, run.state.isServing, !run.state.isGoingDown, !run.state.isSaving,
-            machine.status.phase == .running, machine.spec.wanted == .running, machine.spec.hold == nil,
-            machine.pendingFork == nil
+            machine.status.phase == .running, machine.spec.wanted == .running, machine.isSteady
         else { return }
         let (now, uptime) = (vm.clock.now(), vm.clock.uptime())
         if let due, due.schedule == schedule, due.at > uptime { return vm.alarms.wake(by: due.at) }
