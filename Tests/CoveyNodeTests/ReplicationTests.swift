@@ -98,20 +98,6 @@ extension VirtualMachine {
         }
     }
 
-    @Test("a copy guest recalls a disk from the final round")
-    func recall() async throws {
-        let (loans, id) = (DiskLoans(), Rig.ids.next(VirtualMachine.self))
-        let (begun, begin) = AsyncStream<Void>.makeStream()
-        async let round: Void = loans.lendUntilRecalled(id) {
-            begin.finish()
-            try await Task.sleep(for: .seconds(3600))
-        }
-        try await begun.end()
-        #expect(await loans.acquireExclusively(id))
-        try await round
-        try await loans.lendUntilRecalled(id) { Issue.record("the disk is in use") }
-    }
-
     @Test("a replica that has lost a file, or lacks a new volume, is sent again at once")
     func unusable() async throws {
         try await Pair.replicated { pair in
@@ -158,7 +144,7 @@ extension VirtualMachine {
                 volumes: SimulatedVolumes(pair.a.host, folder: "\(pair.a.folder)/volumes"), progress: ProgressBoard(),
                 replicas: ReplicaTransfers(
                     node: vm.node, repositories: pair.a.repositories, peers: peers, copies: copies))
-            _ = try await Replicator(vm: vm, peers: peers, source: source, loans: DiskLoans()).check(before)
+            _ = try await Replicator(vm: vm, peers: peers, source: source).check(before)
             #expect(try await pair.a.repositories.machines.get(pair.id).replica == before.replica)
         }
     }

@@ -53,10 +53,11 @@ package final class NodeAgent: Sendable {
             node: node,
             reader: VolumeReader(
                 records: repositories.volumes, machines: services.machines, library: host.volumes,
-                gate: services.volumeGate, copies: services.diskCopies), spool: services.spool)
+                leases: node.leases, copies: services.diskCopies), spool: services.spool)
         volumes = VolumeController(
             node, records: repositories.volumes, operations: repositories.operations, transfer: volumeTransfer,
-            library: host.volumes, gate: services.volumeGate, replicas: services.incoming.volumes, progress: progress)
+            library: host.volumes, paused: services.pausedSources, replicas: services.incoming.volumes,
+            progress: progress)
         snapshots = SnapshotController(
             node, records: repositories.snapshots, operations: repositories.operations, machines: services.machines,
             files: services.snapshotFiles, recorder: services.recorder)
@@ -65,7 +66,7 @@ package final class NodeAgent: Sendable {
             node, repositories: repositories, writer: BackupWriter(services), progress: progress)
         backupReader = BackupReader(services)
         let recovery = DataRecovery(
-            inventory: services.inventory, disks: host.disks, layers: services.layers, loans: services.loans,
+            inventory: services.inventory, disks: host.disks, layers: services.layers,
             supervisor: host.supervisor)
         quarantine = Quarantine(
             inventory: services.inventory, supervisor: host.supervisor, kernels: services.kernels, recovery: recovery,
@@ -85,7 +86,7 @@ package final class NodeAgent: Sendable {
         incoming = IncomingMachines(services, transfers: dataTransfers)
         services.diskCopies.findWorkers { [weak self] machine in self?.worker(machine)?.vm }
         services.kernels.findWorkers { [weak self] machine in self?.worker(machine)?.vm }
-        services.loans.whenReturned { [weak self] machine in self?.worker(machine)?.vm.post(Reconcile()) }
+        node.leases.whenReleased { [weak self] machine in self?.worker(machine)?.vm.post(Reconcile()) }
     }
 
     package var spool: UploadSpool { services.spool }

@@ -18,6 +18,7 @@ package final class NodeContext: Sendable {
     let makeSeed: @Sendable () -> [UInt8]
     let notes: DataNotes
     let gate: DeletionGate
+    let leases = DiskLeases()
     let health = Mutex(NodeHealth())
 
     init(_ host: MachineHost) {

@@ -33,8 +33,7 @@ final class NodeServices: Sendable {
     let replicaQuarantine: ReplicaQuarantine
     let taskOutputs: TaskOutputs
     let artifactCopies = ArtifactCopies()
-    let loans = DiskLoans()
-    let volumeGate = VolumeGate()
+    let pausedSources = PausedSources()
     let visits = MachineVisits()
     let early = EarlyOperations()
 
@@ -59,7 +58,7 @@ final class NodeServices: Sendable {
             node, repositories: repositories, machines: machines, host: host.network,
             names: host.names, egress: egress, connections: ConnectionLogs(node: node, sources: host.connections),
             probe: host.probeNodes)
-        volumeDisks = VolumeDisks(node, records: repositories.volumes, library: host.volumes, gate: volumeGate)
+        volumeDisks = VolumeDisks(node, records: repositories.volumes, library: host.volumes)
         layers = DiskLayers(node, disks: host.disks, images: host.images)
         templates = Templates(node, memories: host.memories, layers: layers)
         let memories = SharedMemories(node, drivers: drivers)
@@ -71,14 +70,14 @@ final class NodeServices: Sendable {
         )
         snapshotFiles = SnapshotFiles(
             node, records: repositories.snapshots, layers: layers, memories: memories,
-            volumes: SnapshotVolumes(node: node, repositories: repositories, library: host.volumes, gate: volumeGate))
-        cloner = DiskCloner(node: node, machines: machines, loans: loans, disks: host.disks, images: host.images)
+            volumes: SnapshotVolumes(node: node, repositories: repositories, library: host.volumes))
+        cloner = DiskCloner(node: node, machines: machines, disks: host.disks, images: host.images)
         rootDisks = RootDiskProvider(node: node, disks: host.disks, images: host.images, layers: layers)
         diskCopies = DiskCopies(
             node, machines: machines,
             idle: IdleDisks(
                 node: node, machines: machines, records: repositories.volumes, disks: host.disks, images: host.images,
-                volumes: host.volumes, loans: loans, gate: volumeGate))
+                volumes: host.volumes))
         kernels = SharedKernels(node, host: host, machines: machines, copies: diskCopies)
         seating = KernelSeating(node, machines: machines, kernels: kernels, host: host)
         shares = ShareServers(node: node, kernels: kernels, server: host.folders, supervisor: host.supervisor)
@@ -96,7 +95,7 @@ final class NodeServices: Sendable {
         replicaQuarantine = ReplicaQuarantine(inventory: inventory, disks: host.disks, volumes: incoming.volumes)
         copyGuests = CopyGuests(
             CopyGuestLauncher(
-                node, machines: machines, artifacts: artifacts, volumes: volumeDisks, gate: volumeGate, loans: loans,
+                node, machines: machines, artifacts: artifacts, volumes: volumeDisks,
                 disks: rootDisks, drivers: drivers, guests: host.guests, seating: seating, shares: shares),
             on: node)
     }

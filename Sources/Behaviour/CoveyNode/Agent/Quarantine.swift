@@ -38,7 +38,6 @@ struct Quarantine: Sendable {
     private let turns = Turns<Int>()
 
     private var node: NodeContext { inventory.node }
-    private var loans: DiskLoans { recovery.loans }
     private var repositories: Repositories { inventory.repositories }
 
     /// What is quarantined on this node. Nothing is while the records are known to be outdated.
@@ -62,7 +61,7 @@ struct Quarantine: Sendable {
     private func leftovers() async throws -> [Leak] {
         let runs = try await repositories.runs.list(node.id)
         let machines = try await repositories.machines.list(node: node.id)
-        let copying = machines.items.map(\.metadata.id).filter { loans.isLent($0) }
+        let copying = machines.items.map(\.metadata.id).filter { node.leases.isLeased(.root($0), for: .fileCopy) }
         let active =
             runs.items.map { ($0.machine, $0.generation) }
             + (copying + [BootTemplateKey.builder]).map { ($0, CopyGuest.generation) }

@@ -143,7 +143,8 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
 
     private func canSend(_ machine: VirtualMachine) -> Bool {
         guard let run = vm.run else {
-            return staysDown(machine) && machine.spec.replicationInterval != nil && !replicator.loans.isExclusive(vm.id)
+            return staysDown(machine) && machine.spec.replicationInterval != nil
+                && vm.node.leases.allows(.finalRound, on: .root(vm.id))
         }
         return hasBooted(run, machine) && !run.state.isGoingDown && !run.state.isSaving && machine.allows(.replicaRound)
     }

@@ -16,7 +16,6 @@ struct Replicator: Sendable {
     let vm: MachineContext
     let peers: any MachinePeers
     let source: CopySource
-    let loans: DiskLoans
 
     /// Chooses the other node, and verifies what that should have. Errors: no node can run the VM, or it is unreachable.
     func check(_ machine: VirtualMachine) async throws -> Step {
@@ -60,13 +59,13 @@ struct Replicator: Sendable {
 
     /// Replicates a VM that has no run, unless `covey cp` needs its disks first.
     func sendFinal(_ machine: VirtualMachine, to target: NodeID) async throws -> Step {
-        try await loans.lendUntilRecalled(vm.id) {
+        try await vm.node.leases.runInterruptibly(.finalRound, on: .root(vm.id)) {
             let (id, takenAt) = (Self.newID(), vm.clock.now())
             let replica = ReplicaStatus(
                 node: target, takenAt: takenAt, volumes: machine.spec.volumeIDs,
                 transferred: try await source.sendDisks(of: machine, as: id, to: target), copy: id,
                 afterRun: machine.status.runGeneration)
-            // Within the loan and not cancelled, so that it precedes the write of whoever changes the disks next.
+            // Within the lease and not cancelled, so that it precedes the write of whoever changes the disks next.
             _ = try await Task { try await vm.store.updateStatus { $0.replica = replica } }.value
         }
         return .sent(nil)

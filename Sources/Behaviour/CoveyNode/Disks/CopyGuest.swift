@@ -28,8 +28,6 @@ struct CopyGuestLauncher: Sendable {
     private let machines: NodeMachines
     private let artifacts: LocalArtifacts
     private let volumes: VolumeDisks
-    private let gate: VolumeGate
-    private let loans: DiskLoans
     private let disks: any MachineDiskStore
     private let rootDisks: RootDiskProvider
     private let drivers: Drivers
@@ -40,16 +38,14 @@ struct CopyGuestLauncher: Sendable {
     private let generation = CopyGuest.generation
 
     init(
-        _ node: NodeContext, machines: NodeMachines, artifacts: LocalArtifacts, volumes: VolumeDisks, gate: VolumeGate,
-        loans: DiskLoans, disks: RootDiskProvider, drivers: Drivers, guests: any GuestConnector,
+        _ node: NodeContext, machines: NodeMachines, artifacts: LocalArtifacts, volumes: VolumeDisks,
+        disks: RootDiskProvider, drivers: Drivers, guests: any GuestConnector,
         seating: KernelSeating, shares: ShareServers
     ) {
         self.node = node
         self.machines = machines
         self.artifacts = artifacts
         self.volumes = volumes
-        self.gate = gate
-        self.loans = loans
         self.disks = disks.disks
         rootDisks = disks
         self.drivers = drivers
@@ -88,7 +84,7 @@ struct CopyGuestLauncher: Sendable {
     }
 
     private func boot(_ id: MachineID, _ undo: UndoList) async throws -> CopyGuest? {
-        // Before the loan, whose end would wake the worker and with it the caller.
+        // Before the lease, whose end would wake the worker and with it the caller.
         let seen = try await machines.get(id)
         guard try seen.allowsCopyGuest(), let artifacts = try await artifacts.forBoot(of: seen) else { return nil }
         let deadline = node.clock.uptime() + node.settings.copyWaitLimit
@@ -97,7 +93,8 @@ struct CopyGuestLauncher: Sendable {
             func isFree() -> Bool {
                 seen.spec.kernelSharing == nil
                     || !seen.spec.declaredVolumes.contains {
-                        $0.volumeID.map { [mount = $0] in gate.isBusy($0, readOnly: mount.readOnly) } == true
+                        $0.volumeID.map { [mount = $0] in node.leases.allows(mount.copyActivity, on: .volume($0)) }
+                            == false
                     }
             }
             var guest: CopyGuest?
@@ -208,19 +205,17 @@ struct CopyGuestLauncher: Sendable {
     private func reserve(_ seen: VirtualMachine, _ undo: UndoList) async throws
         -> VirtualMachine?
     {
-        func busy(_ what: String) -> CoveyError {
-            CoveyError(
-                .conflict, "\(what) is being copied", remedy: "try again when that has finished", retryable: true)
+        func acquire(_ disk: DiskLeases.Disk, named name: String, for activity: Activity) async throws {
+            let lease: DiskLeases.Lease
+            do { lease = try node.leases.acquire([disk], for: activity) } catch { throw error.refusal(name) }
+            undo.add { lease.release() }
+            await lease.takeOver()
         }
         let id = seen.metadata.id
-        guard await loans.acquireExclusively(id) else { throw busy("the disk of vm \(seen.metadata.name)") }
-        undo.add { loans.release(id) }
+        try await acquire(.root(id), named: seen.metadata.name, for: .fileCopy)
         for mount in seen.spec.declaredVolumes where !mount.leaving {
             guard let volume = mount.volumeID else { continue }
-            guard gate.acquire(volume, readOnly: mount.readOnly) else {
-                throw busy("volume \(mount.volume)")
-            }
-            undo.add { gate.release(volume, readOnly: mount.readOnly) }
+            try await acquire(.volume(volume), named: mount.volume, for: mount.copyActivity)
         }
         let machine = try await machines.get(id)
         return try machine.allowsCopyGuest() && Set(machine.spec.declaredVolumes) == Set(seen.spec.declaredVolumes)
@@ -309,4 +304,9 @@ struct CopyGuestLauncher: Sendable {
             }
         }
     }
+}
+
+extension VolumeMount {
+    /// What a copy guest does with the volume.
+    fileprivate var copyActivity: Activity { readOnly ? .idleCopy : .fileCopy }
 }

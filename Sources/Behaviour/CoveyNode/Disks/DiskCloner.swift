@@ -6,7 +6,6 @@ internal import CoveySystem
 struct DiskCloner: Sendable {
     let node: NodeContext
     let machines: NodeMachines
-    let loans: DiskLoans
     let disks: any MachineDiskStore
     let images: any ImageLibrary
 
@@ -14,7 +13,7 @@ struct DiskCloner: Sendable {
     func promote(
         _ id: ImageID, _ machine: MachineID, _ name: String, _ base: ImageID, _ progress: @escaping ProgressHandler
     ) async throws -> StoredImage {
-        try await loans.lend(machine) {
+        try await node.leases.withRoot(of: machine, named: name, for: .idleCopy) {
             let source = try await machines.get(machine)
             let status = source.status
             guard status.phase == .stopped || status.phase == .failed else {
@@ -49,7 +48,7 @@ struct DiskCloner: Sendable {
     /// Copies a disk for a clone. If the source has none yet, the clone's first start creates one from the image.
     /// Errors: ``ErrorCode/conflict`` where the source runs or is gone, ``ErrorCode/exhausted`` on a full disk.
     func copyDisk(of source: MachineSource, to id: MachineID) async throws {
-        try await loans.lend(source.machine) {
+        try await node.leases.withRoot(of: source.machine, named: source.name, for: .idleCopy) {
             let machine = try await present(source)
             try MachineClone.check(machine)
             let hasFiles = try await node.pool.run { fileExists(node.layout.folder(source.machine)) }

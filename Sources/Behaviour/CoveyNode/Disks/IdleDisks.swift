@@ -12,36 +12,32 @@ struct IdleDisks: Sendable {
     let disks: any MachineDiskStore
     let images: any ImageLibrary
     let volumes: any VolumeLibrary
-    let loans: DiskLoans
-    let gate: VolumeGate
 
     /// Copies the disks of a VM without a run. Nil while something else uses them.
     func copy(
         _ id: MachineID, _ selection: DiskSelection, to directory: String, _ progress: @escaping DiskCopies.Progress
     ) async throws -> CopiedDisks? {
-        guard !loans.isExclusive(id) else { return nil }
-        return try await loans.lend(id) {
-            let machine = try await machines.writer(id).load()
-            guard machine.status.phase.holdsNothing, machine.hasOwnDisk, machine.allows(.idleCopy) else { return nil }
-            let copies = CopiedDisks(of: machine, selection, in: directory, at: node.clock.now())
-            try await requireRoom(for: copies, in: directory)
-            guard try await copy(copies.volumes, heldBack: id, progress: progress) else { return nil }
-            if let path = copies.root { try await flatten(node.layout.disk(id), of: machine, to: path) }
-            // A deletion that began meanwhile may have taken files away.
-            try await machines.get(id).checkBackup()
-            return copies
-        }
+        guard let lease = try? node.leases.acquire([.root(id)], for: .idleCopy) else { return nil }
+        defer { lease.release() }
+        let machine = try await machines.writer(id).load()
+        guard machine.status.phase.holdsNothing, machine.hasOwnDisk, machine.allows(.idleCopy) else { return nil }
+        let copies = CopiedDisks(of: machine, selection, in: directory, at: node.clock.now())
+        try await requireRoom(for: copies, in: directory)
+        guard try await copy(copies.volumes, heldBack: id, progress: progress) else { return nil }
+        if let path = copies.root { try await flatten(node.layout.disk(id), of: machine, to: path) }
+        // A deletion that began meanwhile may have taken files away.
+        try await machines.get(id).checkBackup()
+        return copies
     }
 
     /// Copies volumes to their paths. Returns false while `covey cp` has one. Errors: ``ErrorCode/conflict`` if a VM does.
     ///
-    /// - Parameter heldBack: A VM whose start waits for a loan, and so writes nothing whatever its phase.
+    /// - Parameter heldBack: A VM whose start waits for a lease, and so writes nothing whatever its phase.
     func copy(_ paths: [VolumeID: String], heldBack: MachineID? = nil, progress: @escaping DiskCopies.Progress)
         async throws -> Bool
     {
-        paths.keys.forEach(gate.enter)
-        defer { paths.keys.forEach(gate.leave) }
-        guard !paths.keys.contains(where: { gate.isBusy($0, readOnly: true) }) else { return false }
+        guard let lease = try? node.leases.acquire(paths.keys.map { .volume($0) }, for: .idleCopy) else { return false }
+        defer { lease.release() }
         var sources: [(source: StoredVolume, target: String)] = []
         for (id, path) in paths {
             try await checkUnwritten(id, except: heldBack)

@@ -10,7 +10,6 @@ struct DataRecovery: Sendable {
     let inventory: NodeInventory
     let disks: any MachineDiskStore
     let layers: DiskLayers
-    let loans: DiskLoans
     let supervisor: any ProcessSupervisor
 
     private var node: NodeContext { inventory.node }
@@ -78,7 +77,7 @@ struct DataRecovery: Sendable {
         ).machine.metadata.id
         let target = node.layout.folder(id)
         // A daemon that dies here leaves a VM that has never run, and the data in quarantine.
-        try await loans.lend(id) {
+        try await node.leases.withRoot(of: id, named: name, for: .recovery) {
             try await layers.withChainsLocked {
                 try await node.pool.run {
                     for name in ["handle.json", "run.json", "copy-guest.json", "suspended", "outgoing", "move", "task"]

@@ -17,7 +17,7 @@ extension MachineWorker {
         let clone = CloneJob(vm: vm, cloner: services.cloner, operations: operations)
         let merge = MergeJob(vm, layers: layers)
         let snapshots = SnapshotRecorder(
-            vm: vm, saved: saved, files: files, layers: layers, loans: services.loans, merge: merge, schedule: schedule)
+            vm: vm, saved: saved, files: files, layers: layers, merge: merge, schedule: schedule)
         let fork = ForkJob(
             vm, saved: saved, templates: templates, files: files, snapshots: snapshots,
             copies: ForkCopies(vm: vm, machines: services.machines))
@@ -26,7 +26,7 @@ extension MachineWorker {
         let suspend = SuspendJob(vm: vm, saved: saved, rollback: rollback)
         let capture = CaptureJob(
             vm, saved: saved, templates: templates, files: files, layers: layers, rollback: rollback, fork: fork,
-            volumes: ForkVolumes(vm: vm, gate: services.volumeGate),
+            volumes: ForkVolumes(vm: vm, paused: services.pausedSources),
             preflight: ForkPreflight(
                 vm: vm, saved: saved, drivers: drivers, layers: layers, memoryLeft: host.memoryLeft,
                 checkHost: host.preflight))
@@ -69,8 +69,7 @@ extension MachineWorker {
             DrainHook(vm),
             DiskCopyHook(vm: vm, copies: services.diskCopies),
         ]
-        let departure = Departure(
-            vm: vm, loans: services.loans, gate: services.volumeGate, channels: channels, layers: layers)
+        let departure = Departure(vm: vm, channels: channels, layers: layers)
         let secrets: [any MachineHook] = services.secrets.map { [SecretsHook(vm, secrets: $0)] } ?? []
         let hooks = Hooks(Self.clusterHooks(vm, services, saved, departure) + registered + secrets + extraHooks)
 
@@ -87,7 +86,7 @@ extension MachineWorker {
             vm, hooks: hooks, runner: runner, saved: saved, fork: fork, shares: shares, channels: channels,
             operations: operations, templateStart: templateStart,
             preparation: StartPreparation(
-                vm, artifacts: services.artifacts, volumes: volumes, loans: services.loans,
+                vm, artifacts: services.artifacts, volumes: volumes,
                 copyGuests: services.copyGuests, drivers: drivers, disks: services.rootDisks, layers: layers,
                 merge: merge, restored: RestoredVolumes(vm: vm, snapshots: files), revert: revert,
                 hostKeys: services.hostKeys, checkHost: host.preflight),
@@ -122,7 +121,7 @@ extension MachineWorker {
             progress: services.artifactCopies.progress,
             replicas: ReplicaTransfers(
                 node: vm.node, repositories: host.repositories, peers: peers, copies: services.incoming))
-        let replication = ReplicationJob(Replicator(vm: vm, peers: peers, source: source, loans: services.loans))
+        let replication = ReplicationJob(Replicator(vm: vm, peers: peers, source: source))
         // Replication may hold back the suspend that a migration asks for.
         return fence + [
             LiveMigrationJob(vm, source: source, saved: saved, replication: replication, copies: services.diskCopies),

@@ -8,20 +8,16 @@ internal import Logging
 /// If the daemon dies in between, they remain as leaks.
 struct Departure: Sendable {
     let vm: MachineContext
-    let loans: DiskLoans
-    let gate: VolumeGate
     let channels: ExecChannels
     let layers: DiskLayers
 
     /// - Parameter send: Copies its files to the target. Nothing writes to them from then until the VM has left.
     func move(_ machine: VirtualMachine, for request: MigrationRequest, send: () async throws -> Void) async throws {
-        try await loans.lend(vm.id) {
+        try await vm.node.leases.withRoot(of: vm.id, named: machine.metadata.name, for: .idleCopy) {
             let attached = try await vm.store.moves.volumes(of: machine)
-            for volume in attached { gate.enter(volume.metadata.id) }
-            defer { for volume in attached { gate.leave(volume.metadata.id) } }
-            if let busy = attached.first(where: { gate.isBusy($0.metadata.id, readOnly: true) }) {
-                throw CoveyError(.conflict, "volume \(busy.metadata.name) is in use by covey cp", remedy: "try again")
-            }
+            let names = Dictionary(attached.map { ($0.metadata.id, $0.metadata.name) }) { first, _ in first }
+            let volumes = try vm.node.leases.acquireForReading(names)
+            defer { volumes.release() }
             try await send()
             try vm.faults.reach("migrate.sent")
             try Task.checkCancellation()

@@ -12,7 +12,6 @@ struct SnapshotVolumes: Sendable {
     let node: NodeContext
     let repositories: Repositories
     let library: any VolumeLibrary
-    let gate: VolumeGate
 
     /// The file of one copy, which is never written to again.
     func path(_ volume: VolumeID, in template: TemplateID) -> String {
@@ -34,9 +33,9 @@ struct SnapshotVolumes: Sendable {
         }
         guard !mounts.isEmpty else { return }
         try await repositories.nodes.require(.volumeSnapshots)
-        let ids = mounts.compactMap(\.volumeID)
-        for id in ids { gate.enter(id) }
-        defer { for id in ids { gate.leave(id) } }
+        let names = mounts.compactMap { mount in mount.volumeID.map { ($0, mount.volume) } }
+        let lease = try node.leases.acquireForReading(Dictionary(names) { first, _ in first })
+        defer { lease.release() }
         var described: [SnapshotVolume] = []
         for mount in mounts { described.append(try await describe(mount, of: machine)) }
         let copies = described
@@ -103,7 +102,7 @@ struct SnapshotVolumes: Sendable {
         }
     }
 
-    /// Call it inside the gate: a volume that the VM does not use can be detached at any time, and get another writer.
+    /// Call it under the lease: a volume that the VM does not use can be detached at any time, and get another writer.
     private func describe(_ mount: VolumeMount, of machine: VirtualMachine) async throws -> SnapshotVolume {
         guard let id = mount.volumeID else {
             throw CoveyError(.internalError, "volume \(mount.volume) was not resolved")
@@ -115,7 +114,6 @@ struct SnapshotVolumes: Sendable {
                 .conflict, "volume \(name) was detached during the snapshot", remedy: "take the snapshot again",
                 resource: ResourceReference("volume", name), retryable: true)
         }
-        try gate.requireReadable(volume)
         let stored = try await library.volume(id)
         return SnapshotVolume(
             id: id, name: name, path: mount.path, format: volume.spec.format, size: stored.size,

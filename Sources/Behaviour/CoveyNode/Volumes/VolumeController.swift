@@ -14,7 +14,7 @@ final class VolumeController: Sendable {
     private let operations: Operations
     private let transfer: VolumeTransfer
     private let library: any VolumeLibrary
-    private let gate: VolumeGate
+    private let paused: PausedSources
     private let replicas: VolumeCopies
     private let progress: ProgressBoard
     private let loop: ControllerLoop<Volume>
@@ -22,14 +22,14 @@ final class VolumeController: Sendable {
 
     init(
         _ node: NodeContext, records: Volumes, operations: Operations, transfer: VolumeTransfer,
-        library: any VolumeLibrary, gate: VolumeGate, replicas: VolumeCopies, progress: ProgressBoard
+        library: any VolumeLibrary, paused: PausedSources, replicas: VolumeCopies, progress: ProgressBoard
     ) {
         self.node = node
         self.records = records
         self.operations = operations
         self.transfer = transfer
         self.library = library
-        self.gate = gate
+        self.paused = paused
         self.replicas = replicas
         self.progress = progress
         loop = ControllerLoop(node, isConcurrent: true, retryDelay: nil)
@@ -147,9 +147,9 @@ final class VolumeController: Sendable {
         let report: ProgressHandler = { [progress] stage, done, total, unit in
             progress.report("\(id)", OperationStage(name: stage, state: .running, done: done, total: total, unit: unit))
         }
-        if gate.isSourcePaused(forCopy: volume.metadata.name) {
-            gate.enter(source)
-            defer { gate.leave(source) }
+        if paused.isPaused(forCopy: volume.metadata.name) {
+            let lease = try node.leases.acquireForReading([source: try await records.get(source).metadata.name])
+            defer { lease.release() }
             return try await library.copy(source, to: id, progress: report)
         }
         let copied: DiskCopies.Progress = { report("copy", $0, $1, "bytes") }

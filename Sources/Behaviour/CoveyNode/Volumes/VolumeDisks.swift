@@ -16,13 +16,11 @@ final class VolumeDisks: Sendable {
     private let node: NodeContext
     private let records: Volumes
     private let library: any VolumeLibrary
-    private let gate: VolumeGate
 
-    init(_ node: NodeContext, records: Volumes, library: any VolumeLibrary, gate: VolumeGate) {
+    init(_ node: NodeContext, records: Volumes, library: any VolumeLibrary) {
         self.node = node
         self.records = records
         self.library = library
-        self.gate = gate
     }
 
     func volume(_ mount: VolumeMount) async throws -> Volume {
@@ -33,7 +31,7 @@ final class VolumeDisks: Sendable {
     }
 
     func isBusy(_ volume: Volume, for mount: VolumeMount) -> Bool {
-        gate.isBusy(volume.metadata.id, readOnly: mount.readOnly)
+        !node.leases.allows(mount.readOnly ? .idleCopy : .start, on: .volume(volume.metadata.id))
     }
 
     /// Whether all of a VM's volumes are usable. Errors: ``ErrorCode/notFound``, ``ErrorCode/conflict`` if one never is.
@@ -50,8 +48,7 @@ final class VolumeDisks: Sendable {
                         resource: ResourceReference("volume", mount.volume))
                 }
                 guard isBusy(volume, for: mount) else { continue }
-                // Only a copy guest also keeps readers out.
-                return .busy(isMountedByCopy: gate.isBusy(volume.metadata.id, readOnly: true))
+                return .busy(isMountedByCopy: node.leases.isLeased(.volume(volume.metadata.id), for: .fileCopy))
             case .pending, .building: return .building
             case .failed, .deleting:
                 throw CoveyError(

@@ -14,7 +14,7 @@ struct VolumeReader: Sendable {
     let records: Volumes
     let machines: NodeMachines
     let library: any VolumeLibrary
-    let gate: VolumeGate
+    let leases: DiskLeases
     let copies: DiskCopies
 
     /// Without a running writer, `body` gets the volume's own file, and no writer starts until it returns.
@@ -25,10 +25,9 @@ struct VolumeReader: Sendable {
     ) async throws -> T {
         let writer: MachineID
         do {
-            gate.enter(id)
-            defer { gate.leave(id) }
+            let lease = try leases.acquireForReading([id: try await records.get(id).metadata.name])
+            defer { lease.release() }
             let volume = try await records.get(id)
-            try gate.requireReadable(volume)
             guard let running = try await runningWriter(of: volume) else {
                 return try await body(Content(path: try await library.volume(id).path, isCopy: false))
             }
@@ -40,7 +39,7 @@ struct VolumeReader: Sendable {
         }
     }
 
-    /// A suspended VM is none: it has flushed its disks, and waits at the gate to resume.
+    /// A suspended VM is none: it has flushed its disks, and waits for the lease before it resumes.
     private func runningWriter(of volume: Volume) async throws -> VirtualMachine? {
         for user in volume.spec.attachments where !user.readOnly {
             let machine = try await ifFound { try await machines.get(user.machine) }

@@ -145,7 +145,7 @@ final class HotplugHook: RunObserver, MessageHook, ReconcileHook {
         }
         guard let plugger = VolumePlugger(vm, run) else { return skip("the guest agent cannot mount disks now") }
         let volume = try await volumes.volume(mount)
-        // A copy of the volume has either entered the gate already, or will see that this VM runs.
+        // A copy of the volume has either taken its lease already, or will see that this VM runs.
         if volumes.isBusy(volume, for: mount) {
             vm.alarms.wake(after: .seconds(1))
             return false

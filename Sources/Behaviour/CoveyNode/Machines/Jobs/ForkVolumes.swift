@@ -12,7 +12,7 @@ struct ForkVolumes: Sendable {
     private static let limit = Duration.seconds(600)
 
     let vm: MachineContext
-    let gate: VolumeGate
+    let paused: PausedSources
 
     /// Copies the volumes of a paused VM whose VMM has flushed its disks.
     func copy(_ mounts: [VolumeMount], of source: VirtualMachine, for request: ForkRequest) async throws {
@@ -43,8 +43,8 @@ struct ForkVolumes: Sendable {
         let original = try await vm.store.volumes.get(id)
         let suffix = String(UInt64.random(in: .min ... .max), radix: 36)
         let name = "\(machine.prefix(63))-\(suffix)"
-        gate.setSourcePaused(true, forCopy: name)
-        defer { gate.setSourcePaused(false, forCopy: name) }
+        paused.set(true, forCopy: name)
+        defer { paused.set(false, forCopy: name) }
         let labels = [
             Volume.anonymousLabel: "", Self.forkLabel: "\(template)", Self.vmLabel: machine, Self.pathLabel: mount.path,
         ]

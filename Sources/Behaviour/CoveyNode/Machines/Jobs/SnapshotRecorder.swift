@@ -9,7 +9,6 @@ struct SnapshotRecorder {
     let saved: SavedMemory
     let files: SnapshotFiles
     let layers: DiskLayers
-    let loans: DiskLoans
     let merge: MergeJob
     let schedule: SnapshotScheduleHook
 
@@ -25,7 +24,7 @@ struct SnapshotRecorder {
             return true
         }
         // A copy of the disk has either seen the request, or is waited for.
-        guard !loans.isLent(vm.id) else {
+        guard vm.node.leases.allows(.capture, on: .root(vm.id)) else {
             vm.alarms.wake(after: .seconds(1))
             return false
         }

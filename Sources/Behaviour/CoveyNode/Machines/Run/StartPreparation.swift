@@ -18,7 +18,6 @@ final class StartPreparation {
     private let vm: MachineContext
     private let artifacts: LocalArtifacts
     private let volumes: VolumeDisks
-    private let loans: DiskLoans
     private let copyGuests: CopyGuests
     private let drivers: Drivers
     private let disks: RootDiskProvider
@@ -32,7 +31,7 @@ final class StartPreparation {
     private var copyWait: (request: Int64, deadline: Duration)?
 
     init(
-        _ vm: MachineContext, artifacts: LocalArtifacts, volumes: VolumeDisks, loans: DiskLoans,
+        _ vm: MachineContext, artifacts: LocalArtifacts, volumes: VolumeDisks,
         copyGuests: CopyGuests, drivers: Drivers, disks: RootDiskProvider, layers: DiskLayers,
         merge: MergeJob, restored: RestoredVolumes, revert: VolumeRevert, hostKeys: HostKeys,
         checkHost: @escaping @Sendable (StartNeeds) throws -> Void
@@ -40,7 +39,6 @@ final class StartPreparation {
         self.vm = vm
         self.artifacts = artifacts
         self.volumes = volumes
-        self.loans = loans
         self.copyGuests = copyGuests
         self.drivers = drivers
         self.disks = disks
@@ -73,19 +71,19 @@ final class StartPreparation {
         case .ready: return artifacts
         case .building: return nil
         case .busy(let isMountedByCopy):
-            if isMountedByCopy || loans.isExclusive(vm.id) { try waitForCopy(machine) }
+            if isMountedByCopy || vm.node.leases.isLeased(.root(vm.id), for: .fileCopy) { try waitForCopy(machine) }
             vm.alarms.wake(after: .seconds(1))
             return nil
         }
     }
 
-    /// Checks the host and provisions the root disk; nil while the disk is lent. The phase must be stored first.
+    /// Checks the host and provisions the root disk; nil while the disk is leased. The phase must be stored first.
     func prepare(_ machine: VirtualMachine, _ artifacts: BootArtifacts, restoring run: RunRecord?, seat: KernelSeat)
         async throws
         -> Prepared?
     {
-        if loans.isLent(vm.id) {
-            if loans.isExclusive(vm.id) { try waitForCopy(machine) }
+        if let obstacle = vm.node.leases.obstacle(to: .start, on: .root(vm.id)) {
+            if obstacle == .fileCopy { try waitForCopy(machine) }
             return nil
         }
         copyWait = nil
