@@ -78,7 +78,7 @@ final class NodeServices: Sendable {
             idle: IdleDisks(
                 node: node, machines: machines, records: repositories.volumes, disks: host.disks, images: host.images,
                 volumes: host.volumes))
-        kernels = SharedKernels(node, host: host, machines: machines, copies: diskCopies)
+        kernels = SharedKernels(node, host: host, machines: machines)
         seating = KernelSeating(node, machines: machines, kernels: kernels, host: host)
         shares = ShareServers(node: node, kernels: kernels, server: host.folders, supervisor: host.supervisor)
         spool = UploadSpool(

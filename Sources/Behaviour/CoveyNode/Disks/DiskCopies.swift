@@ -5,7 +5,6 @@ internal import CoveyStorage
 internal import CoveySystem
 internal import CoveyVMM
 internal import Logging
-internal import Synchronization
 
 /// Which of a VM's disks are copied.
 enum DiskSelection: Hashable, Sendable {
@@ -26,11 +25,15 @@ struct CopiedDisks: Sendable {
 
 /// Copies the disks of a VM as they are at one instant. A running guest is flushed, and is paused only if its VMM
 /// cannot copy.
-///
-/// A VMM cannot save, migrate or change its disks while it copies. A copy is marked before it reads the VM's spec, and the
-/// worker looks for the mark after it has read the spec, so one of them waits for the other.
 final class DiskCopies: Sendable {
     typealias Progress = @Sendable (_ done: Int64, _ total: Int64) -> Void
+
+    /// What the last daemon left of a VM's copies. Its VMM may still be copying.
+    struct Interrupted: Sendable {
+        fileprivate let machine: MachineID
+        fileprivate let directories: [String]
+        fileprivate let lease: DiskLeases.Lease
+    }
 
     /// How long a copy waits for a VM that is starting, stopping, being saved or moving.
     private static let patience = Duration.seconds(600)
@@ -42,7 +45,6 @@ final class DiskCopies: Sendable {
     private let idle: IdleDisks
     private let workers = CallbackSlot<@Sendable (MachineID) -> MachineContext?>()
     private let turns = Turns<MachineID>()
-    private let marked = Mutex<Set<MachineID>>([])
 
     init(_ node: NodeContext, machines: NodeMachines, idle: IdleDisks) {
         self.node = node
@@ -51,9 +53,6 @@ final class DiskCopies: Sendable {
     }
 
     func findWorkers(by lookup: @escaping @Sendable (MachineID) -> MachineContext?) { workers.set(lookup) }
-
-    /// Whether a VM's VMM may be copying. Its worker is woken when that has ended.
-    func usesVMM(of id: MachineID) -> Bool { marked.withLock { $0.contains(id) } }
 
     /// Gives `body` the copies, and then removes them.
     ///
@@ -76,23 +75,29 @@ final class DiskCopies: Sendable {
         return result
     }
 
-    /// Marks the VMs whose copies the last daemon left, and returns those directories. It must precede all workers.
-    func open() async throws -> [MachineID: [String]] {
+    /// Leases the disks whose copies the last daemon left. It must precede all workers.
+    func open() async throws -> [Interrupted] {
         let parent = node.layout.diskCopies
         var left: [MachineID: [String]] = [:]
         for name in try await node.pool.run({ try listFolder(parent) }) {
             if let id = MachineID(String(name.prefix(36))) { left[id, default: []].append("\(parent)/\(name)") }
         }
-        marked.withLock { [left] in $0.formUnion(left.keys) }
-        return left
+        return try left.map { id, directories in
+            Interrupted(
+                machine: id, directories: directories, lease: try node.leases.acquire([.root(id)], for: .liveCopy))
+        }
     }
 
     /// Ends the jobs that those copies have left in VMMs, and removes their files.
-    func cleanUp(after interrupted: [MachineID: [String]]) async throws {
-        for (id, directories) in interrupted {
+    func cleanUp(after interrupted: [Interrupted]) async throws {
+        for copy in interrupted {
+            let id = copy.machine
             do {
-                try await turns.run(id) { try await abortCopy(of: id) }
-                for directory in directories { try await remove(directory) }
+                try await turns.run(id) {
+                    defer { copy.lease.release() }
+                    try await abortCopy(of: id)
+                }
+                for directory in copy.directories { try await remove(directory) }
             } catch let error where !(error is CancellationError) {
                 node.logger.warning("cannot clean up a disk copy", metadata: ["vm": "\(id)", "error": "\(error)"])
             }
@@ -100,7 +105,6 @@ final class DiskCopies: Sendable {
     }
 
     private func abortCopy(of id: MachineID) async throws {
-        defer { unmark(id) }
         let machine = try await node.overOutages { try await ifFound { try await machines.get(id) } }
         let deadline = node.clock.uptime() + Self.patience
         // The agent creates its workers when it has listed its VMs.
@@ -139,10 +143,10 @@ final class DiskCopies: Sendable {
     private func copyRunning(
         _ id: MachineID, _ selection: DiskSelection, to directory: String, _ progress: @escaping Progress
     ) async throws -> CopiedDisks? {
-        // Marking a VM that is known to be busy could hold up what it is doing.
+        // A lease on a VM that is known to be busy could hold up what it is doing.
         guard try await machines.get(id).allowsLiveCopy else { return nil }
-        marked.withLock { _ = $0.insert(id) }
-        defer { unmark(id) }
+        guard let lease = try? node.leases.acquire([.root(id)], for: .liveCopy) else { return nil }
+        defer { lease.release() }
         let machine = try await machines.writer(id).load()
         guard machine.allowsLiveCopy, let run = workers.callback?(id)?.run,
             run.generation == machine.status.runGeneration,
@@ -167,7 +171,8 @@ final class DiskCopies: Sendable {
         guard try await idle.copy(others, progress: { _, _ in }) else { return nil }
         if !run.state.isPaused { await flush(run, of: name) }
         copies.takenAt = node.clock.now()
-        do { if !disks.isEmpty { try await copy(disks, of: machine, in: run.vmm, progress) } } catch let error
+        do { if !disks.isEmpty { try await copy(disks, of: machine, in: run.vmm, under: lease, progress) } } catch let
+            error
             where !Task.isCancelled
         {
             if try await node.pool.run({ try freeSpace(in: directory) }) < .mebibytes(64) {
@@ -181,13 +186,14 @@ final class DiskCopies: Sendable {
     }
 
     private func copy(
-        _ disks: [DiskCopy], of machine: VirtualMachine, in vmm: any RunningVMM, _ progress: @escaping Progress
+        _ disks: [DiskCopy], of machine: VirtualMachine, in vmm: any RunningVMM, under lease: DiskLeases.Lease,
+        _ progress: @escaping Progress
     ) async throws {
         if let vmm = vmm as? any BackupVMM {
             try await vmm.copy(disks, progress: progress)
         } else if let vmm = vmm as? any HoldingVMM {
             try await HeldDisks(idle: idle).copy(disks, of: machine, in: vmm, progress: progress) {
-                unmark(machine.metadata.id)
+                lease.release()
             }
         }
     }
@@ -197,11 +203,6 @@ final class DiskCopies: Sendable {
         do { try await run.session?.flushIfSupported(within: Self.flushLimit) } catch {
             node.logger.warning("cannot flush a guest before a copy", metadata: ["vm": "\(name)", "error": "\(error)"])
         }
-    }
-
-    private func unmark(_ id: MachineID) {
-        marked.withLock { _ = $0.remove(id) }
-        workers.callback?(id)?.post(Reconcile())
     }
 
     private func remove(_ directory: String) async throws {

@@ -46,8 +46,7 @@ extension MachineWorker {
             InterfacesHook(vm, kernels: services.kernels, networks: networks),
             HostnameHook(vm, networks: networks),
             HotplugHook(
-                vm, volumes: volumes, resizer: DiskResizer(vm: vm, disks: host.disks, images: host.images),
-                copies: services.diskCopies),
+                vm, volumes: volumes, resizer: DiskResizer(vm: vm, disks: host.disks, images: host.images)),
             HealthHook(vm),
             HaltHook(vm: vm, supervisor: host.supervisor),
             clone,
@@ -67,7 +66,7 @@ extension MachineWorker {
             templateStart,
             ClusterPortHook(vm: vm),
             DrainHook(vm),
-            DiskCopyHook(vm: vm, copies: services.diskCopies),
+            LeaseHook(vm: vm),
         ]
         let departure = Departure(vm: vm, channels: channels, layers: layers)
         let secrets: [any MachineHook] = services.secrets.map { [SecretsHook(vm, secrets: $0)] } ?? []
@@ -124,7 +123,7 @@ extension MachineWorker {
         let replication = ReplicationJob(Replicator(vm: vm, peers: peers, source: source))
         // Replication may hold back the suspend that a migration asks for.
         return fence + [
-            LiveMigrationJob(vm, source: source, saved: saved, replication: replication, copies: services.diskCopies),
+            LiveMigrationJob(vm, source: source, saved: saved, replication: replication),
             MigrationJob(vm, source: source, departure: departure), replication,
         ]
     }

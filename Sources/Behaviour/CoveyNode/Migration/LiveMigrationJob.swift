@@ -23,16 +23,13 @@ final class LiveMigrationJob: MachineJob, PreplanHook, ReconcileHook {
     private let source: CopySource
     private let saved: SavedMemory
     private let replication: ReplicationJob
-    private let copies: DiskCopies
     private var attempt: Attempt?
 
-    init(_ vm: MachineContext, source: CopySource, saved: SavedMemory, replication: ReplicationJob, copies: DiskCopies)
-    {
+    init(_ vm: MachineContext, source: CopySource, saved: SavedMemory, replication: ReplicationJob) {
         self.vm = vm
         self.source = source
         self.saved = saved
         self.replication = replication
-        self.copies = copies
     }
 
     /// Ends an attempt that can no longer succeed, so that the planner can act on what has changed.
@@ -70,7 +67,7 @@ final class LiveMigrationJob: MachineJob, PreplanHook, ReconcileHook {
             }
             let record = try await saved.checkSavable(machine, run).1
             guard attempt?.request == request, attempt?.isPrepared == true else { return prepare(request, record) }
-            guard !replication.mayCapture(machine), !copies.usesVMM(of: vm.id) else { return }
+            guard !replication.mayCapture(machine), vm.node.leases.allows(.migration, on: .root(vm.id)) else { return }
             attempt?.sending = (machine, run, vmm)
             // This keeps the planner from resuming the guest.
             run.note(.saving(true))

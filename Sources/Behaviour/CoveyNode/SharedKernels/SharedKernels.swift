@@ -10,16 +10,14 @@ final class SharedKernels: Sendable {
     private let node: NodeContext
     private let host: MachineHost
     private let machines: NodeMachines
-    private let copies: DiskCopies
     private let workers = CallbackSlot<@Sendable (MachineID) -> MachineContext?>()
     private let list = Mutex<[SharedKernel]>([])
     private let opening = Turns<MachineID>()
 
-    init(_ node: NodeContext, host: MachineHost, machines: NodeMachines, copies: DiskCopies) {
+    init(_ node: NodeContext, host: MachineHost, machines: NodeMachines) {
         self.node = node
         self.host = host
         self.machines = machines
-        self.copies = copies
     }
 
     func findWorkers(by lookup: @escaping @Sendable (MachineID) -> MachineContext?) { workers.set(lookup) }
@@ -151,7 +149,7 @@ final class SharedKernels: Sendable {
     /// The VM, unless something else is about to use its VMM.
     private func idle(_ id: MachineID, _ run: ActiveRun) async throws -> VirtualMachine? {
         guard let machine = try await ifFound({ try await self.machines.get(id) }), machine.isSteady,
-            machine.spec.wanted == .running, !machine.spec.deleting, !copies.usesVMM(of: id)
+            machine.spec.wanted == .running, node.leases.allows(.hotplug, on: .root(id))
         else { return nil }
         let state = run.state
         return state.isGoingDown || state.isSaving || state.isPaused ? nil : machine

@@ -23,14 +23,12 @@ final class HotplugHook: RunObserver, MessageHook, ReconcileHook {
     private let vm: MachineContext
     private let volumes: VolumeDisks
     private let resizer: DiskResizer
-    private let copies: DiskCopies
     private var state = State()
 
-    init(_ vm: MachineContext, volumes: VolumeDisks, resizer: DiskResizer, copies: DiskCopies) {
+    init(_ vm: MachineContext, volumes: VolumeDisks, resizer: DiskResizer) {
         self.vm = vm
         self.volumes = volumes
         self.resizer = resizer
-        self.copies = copies
     }
 
     func observe(_ milestone: RunMilestone, of run: ActiveRun) {
@@ -48,7 +46,8 @@ final class HotplugHook: RunObserver, MessageHook, ReconcileHook {
             guard let volume = mount.volumeID, !status.mayUse(volume) else { continue }
             try await vm.store.volumes.finishLeaving(volume, vm.id, unpluggedFrom: nil)
         }
-        guard let run = vm.run, !run.state.isGoingDown, !copies.usesVMM(of: vm.id), let shape = status.shape,
+        guard let run = vm.run, !run.state.isGoingDown, vm.node.leases.allows(.hotplug, on: .root(vm.id)),
+            let shape = status.shape,
             status.phase == .running || status.phase == .paused,
             status.condition(Self.condition) != nil || machine.spec.volumes.contains(where: \.leaving)
                 || status.observedGeneration < machine.metadata.generation || !machine.awaitingRestart.isEmpty
