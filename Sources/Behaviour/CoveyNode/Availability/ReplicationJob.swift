@@ -3,7 +3,6 @@ internal import CoveyRepositories
 internal import CoveySystem
 internal import CoveyVMM
 internal import Logging
-internal import Synchronization
 
 /// Keeps the image and kernel of an HA VM on a second node, and with `--replicate` its disks too.
 ///
@@ -16,9 +15,6 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
         case finalRound(volumes: [VolumeID])
     }
 
-    /// Whether the VMM runs a backup job, during which it cannot save its memory.
-    private final class Capturing: Sendable { let isActive = Atomic(false) }
-
     /// The time between checks of the second node, which is also the pause after a failure.
     private static let recheck = Duration.seconds(10)
     /// How long a deletion waits for the final round. After that the volumes' node replicates them.
@@ -27,7 +23,8 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
     let vm: MachineContext
     let task = JobTask()
     private let replicator: Replicator
-    private var capturing = Capturing()
+    /// Held while the VMM runs a backup job, during which it cannot save its memory.
+    private var capture: DiskLeases.Lease?
     private var mayHaveOldCapture = false
     private var work: Work?
     /// Nil until a check has succeeded, and after a failure.
@@ -49,7 +46,10 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
 
     func observe(_ milestone: RunMilestone, of run: ActiveRun) {
         guard case .attached = milestone else { return }
-        (capturing, mayHaveOldCapture, base, checkDue) = (Capturing(), true, nil, .zero)
+        capture?.release()
+        mayHaveOldCapture = true
+        base = nil
+        checkDue = .zero
         if case .round = work { work = nil }
     }
 
@@ -58,9 +58,9 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
         return (action == .suspend || action == .fork) && mayCapture(machine) ? .nothing : action
     }
 
-    /// Whether the VMM may run a backup job. The worker is woken when that has ended.
+    /// Whether the VMM may run a backup job of the last daemon. The worker is woken when that has ended.
     func mayCapture(_ machine: VirtualMachine) -> Bool {
-        capturing.isActive.load(ordering: .acquiring) || mayHaveOldCapture && machine.spec.replicationInterval != nil
+        mayHaveOldCapture && machine.spec.replicationInterval != nil
     }
 
     /// A start does not wait for the final round.
@@ -72,7 +72,10 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
     /// Ends a round whose disks are about to be used by something else, or whose run is over.
     func advance(_ machine: VirtualMachine) async -> Bool {
         switch work {
-        case .round(let run): if run != vm.run?.generation { work = nil }
+        case .round(let run):
+            guard run != vm.run?.generation else { break }
+            capture?.release()
+            work = nil
         case .finalRound(let volumes): if !staysDown(machine) || volumes != machine.spec.volumeIDs { await abort() }
         case .check, nil: break
         }
@@ -194,16 +197,17 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
         }
         // Copying the image may take long, and gets a round of its own, which holds up no snapshot or migration.
         let replicates = machine.spec.replicationInterval != nil && machine.status.standby == target
-        (work, lastRound) = (.round(run: run.generation), vm.clock.uptime())
-        capturing.isActive.store(replicates, ordering: .releasing)
-        launch(in: run) { [vm, replicator, capturing, last = base == machine.replica ? base : nil] in
-            defer { capturing.isActive.store(false, ordering: .releasing) }
+        if replicates {
+            guard let lease = try? vm.node.leases.acquire([.root(vm.id)], for: .replicaRound) else { return }
+            capture = lease
+        }
+        work = .round(run: run.generation)
+        lastRound = vm.clock.uptime()
+        launch(in: run) { [replicator, capture, last = base == machine.replica ? base : nil] in
+            defer { capture?.release() }
             try await replicator.prepare(target, for: machine)
             guard replicates else { return .sent(nil) }
-            return try await replicator.send(machine, from: run.vmm, to: target, after: last) {
-                capturing.isActive.store(false, ordering: .releasing)
-                vm.post(Reconcile())
-            }
+            return try await replicator.send(machine, from: run.vmm, to: target, after: last) { capture?.release() }
         }
     }
 
