@@ -53,6 +53,23 @@ import Testing
         }
     }
 
+    @Test("a disk that a revert has yet to replace does not become an image")
+    func reverting() async throws {
+        try await Rig.with { rig in
+            try rig.start()
+            let (machine, made) = try await rig.create("web")
+            let id = machine.metadata.id
+            _ = try await rig.wait(made)
+            try await rig.want(id, .stopMachine) { $0.wanted = .stopped }
+            try await rig.wait(id, "stopped") { $0?.status.phase == .stopped }
+            _ = try await rig.repositories.machines.updateSpec(id) {
+                $0.origin = MachineOrigin(machine: id, name: "web", template: Rig.ids.next(ForkTemplate.self))
+            }
+            let failed = try await rig.wait(try await promote(rig, machine).operation)
+            #expect(failed.status.error?.remedy == "finish the restore: covey vm start web")
+        }
+    }
+
     @Test("the disk of a machine that runs is not copied, and the image is gone again")
     func running() async throws {
         try await Rig.with { rig in

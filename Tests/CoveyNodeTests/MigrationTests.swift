@@ -57,6 +57,22 @@ import Testing
         }
     }
 
+    @Test("a scheduled snapshot that is due waits for a migration, and does not fail it")
+    func scheduledSnapshot() async throws {
+        try await Pair.with { pair in
+            let schedule = try SnapshotSchedule(every: .seconds(3600), keep: 1)
+            let request = MigrationRequest(pair.id, to: pair.b.node, mode: .suspend)
+            let operation = try await pair.a.want(pair.id, .migrateMachine) {
+                $0.migration = request
+                $0.snapshots = schedule
+            }
+            #expect(try await pair.a.wait(try #require(operation)).status.state == .succeeded)
+            try await pair.a.eventually("the snapshot is taken on the new node") {
+                try await pair.a.repositories.snapshots.list().items.map(\.status.node) == [pair.b.node]
+            }
+        }
+    }
+
     @Test("a cancelled migration leaves the VM where it was")
     func cancel() async throws {
         try await Pair.with { pair in

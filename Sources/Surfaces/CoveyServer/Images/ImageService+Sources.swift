@@ -55,6 +55,7 @@ extension ImageService {
                 .conflict, "vm \(name) is \(machine.status.phase.rawValue)",
                 remedy: "stop it first: covey vm stop \(name)", resource: ResourceReference("vm", name))
         }
+        try machine.require(.idleCopy)
         try machine.checkDiskIsWhole()
         guard machine.status.runGeneration > 0, let imageID = machine.spec.imageID else {
             throw CoveyError(
