@@ -116,6 +116,21 @@ extension HistoryTests {
         }
     }
 
+    @Test("a successor's first round does not send the volume again, and makes a whole replica")
+    func successorDelta() async throws {
+        try await Scenario.with { scenario in
+            let old = try await database(scenario)
+            try await scenario.covey("vm rm -f db")
+            try await scenario.covey(Self.machine)
+            let new = try await scenario.writer(of: "data", where: \.hasOwnReplica)
+            // The first block of its root disk may differ from the image.
+            #expect(try #require(new.replica).transferred <= .kibibytes(256))
+            try await scenario.powerOff(try await scenario.host(old.status.node))
+            let moved = try await scenario.writer(of: "data") { $0.status.node != old.status.node }
+            #expect(try await scenario.read(moved) == "last")
+        }
+    }
+
     @Test("the final round sends only the blocks that differ")
     func finalDelta() async throws {
         try await Scenario.with { scenario in

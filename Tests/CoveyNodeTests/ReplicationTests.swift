@@ -130,6 +130,32 @@ extension VirtualMachine {
         }
     }
 
+    @Test("after a restart of the daemon only the blocks that differ are sent, also those that are damaged or zeroed")
+    func firstRound() async throws {
+        try await Pair.replicated { pair in
+            let volume = "\(pair.a.folder)/volumes/\(pair.volume)"
+            let replica = "\(pair.copy)/\(CopyName.volume(pair.volume))"
+            func write(_ byte: UInt8, block: Int64, to path: String) throws {
+                let file = try openFile(path, .writeOnly)
+                try SparseFile.write([UInt8](repeating: byte, count: 4096), to: file.raw, at: block * (256 << 10))
+            }
+            func round() async throws -> ByteCount? {
+                let last = try await pair.a.repositories.machines.get(pair.id).replica?.copy
+                try await pair.restartAgents()
+                let machine = try await pair.wait("it has a new replica") {
+                    $0.replica != nil && $0.replica?.copy != last
+                }
+                #expect(try readFile(replica, limit: 2 << 20) == readFile(volume, limit: 2 << 20))
+                return machine.replica?.transferred
+            }
+            for block: Int64 in 1...3 { try write(7, block: block, to: volume) }
+            #expect(try await round() == .kibibytes(768))
+            try write(0, block: 1, to: volume)
+            try write(9, block: 2, to: replica)
+            #expect(try await round() == .kibibytes(256))
+        }
+    }
+
     @Test("a check that overlaps the start of a migration keeps the replica")
     func checkDuringMigration() async throws {
         try await Pair.replicated { pair in

@@ -6,7 +6,7 @@ internal import Logging
 
 /// Keeps the image and kernel of an HA VM on a second node, and with `--replicate` its disks too.
 ///
-/// The first round of a run or of a daemon sends the whole disks, as does one after a failure. The others send changes.
+/// The first round of a run or of a daemon reads the whole disks, as does one after a failure. The others read changes.
 /// A final round follows a stop, and precedes the deletion of a VM whose volumes stay.
 final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, ProgressHook, ReconcileHook {
     private enum Work: Equatable {

@@ -2,10 +2,9 @@ internal import CoveyModel
 internal import CoveyStorage
 internal import CoveySystem
 internal import CoveyVMM
-internal import Crypto
 internal import Synchronization
 
-/// Sends only the blocks in which disks that nobody writes to differ from a copy on another node. Both nodes read all data.
+/// Sends only the blocks in which idle or captured disks differ from a copy on another node. Both nodes read all data.
 struct CopyDelta: Sendable {
     typealias Disk = (name: String, path: String)
 
@@ -41,16 +40,70 @@ struct CopyDelta: Sendable {
         return ByteCount(changes.values.reduce(0) { $0 + Int64($1.count) } * BlockDigest.size)
     }
 
-    /// The offsets of the blocks that differ, by file.
-    private func changes(in disks: [Disk], _ header: CopyHeader, on node: NodeID) async throws -> [String: [Int64]]? {
+    /// The same for the whole disks of a running VM. An empty piece stands for a block that the node has already.
+    ///
+    /// - Parameter more: Sends further files.
+    func send(
+        _ captures: [(name: String, capture: any DiskCapture)], _ header: CopyHeader, to node: NodeID,
+        more: @escaping @Sendable (CopySink) async throws -> Void
+    ) async throws -> ByteCount? {
+        guard let theirs = try await digests(ofBaseOf: header, on: node) else { return nil }
+        // Only a whole copy gets rid of a volume that the VM has given up.
+        guard theirs.digests.withLock({ Set($0.keys) }).isSubset(of: captures.map(\.name)) else { return nil }
+        let total = ByteCounter()
+        try await peers.send(header, to: node) { sink in
+            for (name, capture) in captures {
+                try await sink(.file(name: name, size: capture.size))
+                let old = theirs.digests.withLock { $0[name] ?? [:] }
+                total.bytes.add(try await send(capture, differingFrom: old, to: sink), ordering: .relaxed)
+            }
+            try await more(sink)
+        }
+        return ByteCount(total.bytes.load(ordering: .relaxed))
+    }
+
+    private func send(_ capture: any DiskCapture, differingFrom old: [Int64: [UInt8]], to sink: CopySink) async throws
+        -> Int64
+    {
+        var unseen = old
+        var sent: Int64 = 0
+        func forward(_ blocks: [BlockScanner.Block]) async throws {
+            // This shows the node that the sender is alive.
+            if blocks.isEmpty { try await sink(.zeros(offset: 0, count: 0)) }
+            for block in blocks {
+                let isSame = unseen.removeValue(forKey: block.offset) == block.digest
+                let bytes = isSame ? [] : Array(block.bytes.prefix(Int(capture.size - block.offset)))
+                try await sink(.data(offset: block.offset, bytes))
+                sent += Int64(bytes.count)
+            }
+        }
+        var scanner = BlockScanner(on: pool)
+        try await capture.read(on: pool) { offset, _, bytes in
+            if let blocks = try await scanner.add(bytes ?? [], at: offset) { try await forward(blocks) }
+        }
+        try await forward(try await scanner.finish())
+        for offset in unseen.keys.sorted() where offset < capture.size {
+            try await sink(.zeros(offset: offset, count: min(BlockDigest.size, capture.size - offset)))
+        }
+        return sent
+    }
+
+    /// Nil if the node lacks that copy, or is of an older version.
+    private func digests(ofBaseOf header: CopyHeader, on node: NodeID) async throws -> Table? {
         guard let base = header.base else { return nil }
-        let ours = Table()
-        let theirs = Table()
+        let table = Table()
         let asked = CopyHeader(machine: header.machine, id: base, base: nil, imageDigest: header.imageDigest)
-        async let hashed: Void = hash(disks, into: ours)
-        do { try await peers.digests(of: asked, on: node, to: theirs.add) } catch let error as CoveyError
+        do { try await peers.digests(of: asked, on: node, to: table.add) } catch let error as CoveyError
             where [.notFound, .conflict, .unsupported, .denied].contains(error.code)
         { return nil }
+        return table
+    }
+
+    /// The offsets of the blocks that differ, by file.
+    private func changes(in disks: [Disk], _ header: CopyHeader, on node: NodeID) async throws -> [String: [Int64]]? {
+        let ours = Table()
+        async let hashed: Void = hash(disks, into: ours)
+        guard let theirs = try await digests(ofBaseOf: header, on: node) else { return nil }
         try await hashed
         return disks.reduce(into: [:]) { changes, disk in
             let new = ours.digests.withLock { $0[disk.name] ?? [:] }
@@ -64,36 +117,4 @@ struct CopyDelta: Sendable {
     }
 }
 
-extension BlockDigest {
-    /// Hashes a file, however its holes lie. The last block is filled up with zeros.
-    static func hash(_ path: String, as name: String, on pool: BlockingPool, to sink: DigestSink) async throws {
-        var pending: [(offset: Int64, bytes: [UInt8])] = []
-        func flush(keepingLast: Bool) async throws {
-            let complete = Array(pending.dropLast(keepingLast ? 1 : 0))
-            pending.removeFirst(complete.count)
-            let digests = try await pool.run { @Sendable () throws in
-                complete.filter { !SparseFile.isZero($0.bytes) }.map {
-                    BlockDigest(file: name, offset: $0.offset, value: Array(SHA256.hash(data: $0.bytes)))
-                }
-            }
-            try await sink(digests)
-        }
-        try await SparseFile.read(path, on: pool) { offset, bytes in
-            try Task.checkCancellation()
-            var done = 0
-            while done < bytes.count {
-                let position = offset + Int64(done)
-                let start = position - position % size
-                if pending.last?.offset != start { pending.append((start, [UInt8](repeating: 0, count: Int(size)))) }
-                let inside = Int(position - start)
-                let count = min(Int(size) - inside, bytes.count - done)
-                pending[pending.count - 1].bytes.replaceSubrange(
-                    inside..<inside + count, with: bytes[done..<done + count])
-                done += count
-            }
-            // An empty piece shows the other node that this one is alive.
-            if pending.count > 32 || bytes.isEmpty { try await flush(keepingLast: true) }
-        }
-        try await flush(keepingLast: false)
-    }
-}
+final class ByteCounter: Sendable { let bytes = Atomic<Int64>(0) }

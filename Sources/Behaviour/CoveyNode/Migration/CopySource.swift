@@ -52,7 +52,9 @@ struct CopySource: Sendable {
     func sendDisks(of machine: VirtualMachine, as id: String, to node: NodeID) async throws -> ByteCount {
         try await requireRootDisk(of: machine)
         let key = name(of: vm.layout.hostKey(vm.id))
-        return try await sendFiles(of: machine, as: id, to: node, since: machine.comparableReplica(on: node)) {
+        let replica = machine.comparableReplica(on: node, volumes: machine.spec.volumeIDs)
+        let base = replica?.inherited == false ? replica?.copy : nil
+        return try await sendFiles(of: machine, as: id, to: node, since: base) {
             CopyName.files + $0 == key
         } report: { _, _ in
         }
@@ -164,6 +166,8 @@ struct CopySource: Sendable {
 
     /// Sends a running VM's disks as they were at one instant, or their changes since `base`. Returns the amount of data.
     ///
+    /// Without `base` the VMM captures the whole disks, which are compared with a replica that the node has.
+    ///
     /// - Parameter captured: Is called when the VMM is no longer needed.
     func replicate(
         _ machine: VirtualMachine, _ attached: [VolumeID], from vmm: any BackupVMM, as id: String, since base: String?,
@@ -181,10 +185,19 @@ struct CopySource: Sendable {
             let captures = try await vmm.capture(
                 [DiskPlan.rootSerial] + attached.map(\.serial), in: scratch, isIncremental: base != nil)
             captured()
+            let named = zip([CopyName.root] + attached.map(CopyName.volume), captures).map { (name: $0, capture: $1) }
+            let key = vm.layout.hostKey(vm.id)
+            if base == nil, let replica = machine.comparableReplica(on: node, volumes: attached) {
+                let header = CopyHeader(machine: vm.id, id: id, base: replica.copy, imageDigest: image.digest)
+                let sent = try await CopyDelta(peers: peers, pool: vm.pool).send(named, header, to: node) { sink in
+                    if replica.inherited { try await send(key, as: name(of: key), to: sink) { _ in } }
+                }
+                if let sent { return sent }
+            }
             let total = ByteCounter()
             let header = CopyHeader(machine: vm.id, id: id, base: base, imageDigest: image.digest)
             try await peers.send(header, to: node) { sink in
-                for (name, capture) in zip([CopyName.root] + attached.map(CopyName.volume), captures) {
+                for (name, capture) in named {
                     try await sink(.file(name: name, size: capture.size))
                     try await capture.read(on: vm.pool) { offset, count, bytes in
                         if let bytes {
@@ -195,9 +208,7 @@ struct CopySource: Sendable {
                         }
                     }
                 }
-                guard base == nil else { return }
-                let key = vm.layout.hostKey(vm.id)
-                try await send(key, as: name(of: key), to: sink) { _ in }
+                if base == nil { try await send(key, as: name(of: key), to: sink) { _ in } }
             }
             return ByteCount(total.bytes.load(ordering: .relaxed))
         }
@@ -247,13 +258,11 @@ struct CopySource: Sendable {
 }
 
 extension VirtualMachine {
-    /// The id of its replica on a node, if that has a file for each of its disks.
-    fileprivate func comparableReplica(on node: NodeID) -> String? {
-        guard let replica, replica.node == node, !replica.inherited, replica.afterRun != 0,
-            Set(replica.volumes) == Set(spec.volumeIDs)
+    /// Its replica on a node, if that has these volumes and a root disk, or is inherited.
+    fileprivate func comparableReplica(on node: NodeID, volumes: [VolumeID]) -> ReplicaStatus? {
+        guard let replica, replica.node == node, replica.inherited || replica.afterRun != 0,
+            Set(replica.volumes) == Set(volumes)
         else { return nil }
-        return replica.copy
+        return replica
     }
 }
-
-private final class ByteCounter: Sendable { let bytes = Atomic<Int64>(0) }

@@ -53,28 +53,45 @@ final class IncomingCopies: Sendable {
     func receive(_ header: CopyHeader, from sender: NodeID, next: () async throws -> CopyPart?) async throws {
         if let key = VolumeCopies.Key(header) { return try await receive(volume: key, header, from: sender, next) }
         try await with(header.machine) { copy in
-            try await volumes.assemble(copy, of: try await check(header, from: sender))
+            let machine = try await check(header, from: sender)
+            try await volumes.assemble(copy, of: machine)
             if let base = header.base { try await node.pool.run { try copy.require(base) } }
             // The sender only asks whether its replica is still here.
             if header.base == header.id {
                 while try await next() != nil {}
                 return
             }
-            try await store(header, in: copy, next) { try await check(header, from: sender) }
+            var header = header
+            var seeds: [String: String] = [:]
+            // The files of an inherited replica are also those of its volumes' replicas, and are not changed in place.
+            if header.base != nil, machine.replica?.inherited == true {
+                seeds = try await disks(of: copy, header.machine)
+                header.base = nil
+            }
+            try await store(header, in: copy, seeds: seeds, next) { [header] in try await check(header, from: sender) }
         }
     }
 
     /// See ``MachineReceiver/digests(of:to:)``.
     func digests(of header: CopyHeader, to sink: @escaping DigestSink) async throws {
         try await with(header.machine) { copy in
-            let files = try await node.pool.run {
-                try copy.require(header.id)
-                return try copy.complete()?.files ?? []
-            }
-            for name in files.map(\.name) where !name.hasPrefix(CopyName.files) {
-                try await BlockDigest.hash("\(copy.path)/\(name)", as: name, on: node.pool, to: sink)
+            try await volumes.assemble(copy, of: try await machines.get(header.machine))
+            try await node.pool.run { try copy.require(header.id) }
+            for (name, path) in try await disks(of: copy, header.machine) {
+                try await BlockDigest.hash(path, as: name, on: node.pool, to: sink)
             }
         }
+    }
+
+    /// The paths of a copy's disks, by their names. The VM's image stands in for a root disk that it lacks.
+    private func disks(of copy: StoredCopy, _ machine: MachineID) async throws -> [String: String] {
+        var disks = try await node.pool.run { try copy.disks() }
+        guard disks[CopyName.root] == nil else { return disks }
+        guard let boot = try await artifacts.forBoot(of: try await machines.get(machine)) else {
+            throw CoveyError(.notFound, "the other node lacks the VM's image")
+        }
+        disks[CopyName.root] = boot.image.path
+        return disks
     }
 
     private func receive(
@@ -100,7 +117,7 @@ final class IncomingCopies: Sendable {
 
     /// Replaces or changes a copy whose turn the caller has, unless `confirm` throws once all data is here.
     func store(
-        _ header: CopyHeader, in copy: StoredCopy, _ next: () async throws -> CopyPart?,
+        _ header: CopyHeader, in copy: StoredCopy, seeds: [String: String] = [:], _ next: () async throws -> CopyPart?,
         confirm: () async throws -> Void
     ) async throws {
         do {
@@ -108,7 +125,7 @@ final class IncomingCopies: Sendable {
                 try removeTree(copy.staging)
                 try makeFolder(copy.staging)
             }
-            let manifest = try await stage(header, in: copy.staging, next)
+            let manifest = try await stage(header, in: copy.staging, seeds: seeds, next)
             try await confirm()
             try node.faults.reach("copy.staged")
             // The new copy may lack a volume that the VM has given up.
@@ -138,8 +155,10 @@ final class IncomingCopies: Sendable {
     }
 
     /// Writes a copy's files to a directory, and syncs them.
+    ///
+    /// - Parameter seeds: The paths of local files, by name, from which an empty piece takes the block at its offset.
     func stage(
-        _ header: CopyHeader, in directory: String, _ next: () async throws -> CopyPart?
+        _ header: CopyHeader, in directory: String, seeds: [String: String] = [:], _ next: () async throws -> CopyPart?
     ) async throws -> StoredCopy.Manifest {
         var manifest = StoredCopy.Manifest(header: header)
         var current: SharedDescriptor?
@@ -151,7 +170,7 @@ final class IncomingCopies: Sendable {
             guard let current, let last = manifest.files.indices.last, offset >= 0, count >= 0,
                 offset <= manifest.files[last].size - count
             else { throw CoveyError(.corrupt, "the copy has data outside its files") }
-            guard header.base != nil else { return current }
+            guard header.base != nil, count > 0 else { return current }
             let start =
                 manifest.files[last].changed.last?.upperBound == offset
                 ? manifest.files[last].changed.removeLast() : nil
@@ -175,7 +194,16 @@ final class IncomingCopies: Sendable {
                 manifest.files.append(.init(name: name, size: size))
             case .data(let offset, let bytes):
                 let file = try note(offset, Int64(bytes.count))
-                try await node.pool.run { try SparseFile.write(bytes, to: file.raw, at: offset) }
+                guard bytes.isEmpty, let staged = manifest.files.last, let seed = seeds[staged.name] else {
+                    try await node.pool.run { try SparseFile.write(bytes, to: file.raw, at: offset) }
+                    break
+                }
+                try await node.pool.run { @Sendable () throws in
+                    let source = try openFile(seed, [.readOnly, .noFollow])
+                    let count = Int(min(BlockDigest.size, staged.size - offset))
+                    let block = try SparseFile.read(source.raw, at: offset, count: count)
+                    try SparseFile.write(block, to: file.raw, at: offset)
+                }
             case .zeros(let offset, let count): _ = try note(offset, count)
             case .end:
                 try await sync()

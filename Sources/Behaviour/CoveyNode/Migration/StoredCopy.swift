@@ -57,6 +57,12 @@ struct StoredCopy: Sendable {
     /// The manifest of the complete copy; nil if there is none, or it is damaged.
     func complete() throws -> Manifest? { try Self.intactManifest(in: path) }
 
+    /// The paths of the complete copy's disks, by their names.
+    func disks() throws -> [String: String] {
+        let names = try complete()?.files.map(\.name).filter { !$0.hasPrefix(CopyName.files) } ?? []
+        return Dictionary(names.map { ($0, "\(path)/\($0)") }) { first, _ in first }
+    }
+
     /// The digest of the image below the root disk, also of a damaged copy; nil without a readable manifest.
     func imageDigest() throws -> String? { try Self.manifest(in: path)?.header.imageDigest }
 
