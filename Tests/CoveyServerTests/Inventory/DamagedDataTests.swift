@@ -51,7 +51,7 @@ struct DamagedDataTests {
         }
     }
 
-    @Test("a failover does not start a VM on a truncated volume, and keeps the replica")
+    @Test("a failover does not start a VM on a truncated volume, keeps the replica, and fails requests for the VM")
     func truncatedReplica() async throws {
         try await AgentCluster.with { cluster in
             let records = cluster.repositories
@@ -66,6 +66,15 @@ struct DamagedDataTests {
             try #require(
                 try await records.moves.failOver(try await records.machines.get(id), to: holder.id, after: mark))
             try await cluster.wait(id) { $0.status.conditions.contains { $0.reason == "DisksMissing" } }
+            let operation = try await records.snapshots.create(
+                of: id, name: "saved", labels: [:], drivers: DriverName.allCases, requestID: "saved"
+            ).operation
+            for try await _ in records.operations.watch(operation.metadata) {
+                if try await records.operations.get(operation.metadata.id).status.state.isFinal { break }
+            }
+            let error = try await records.operations.get(operation.metadata.id).status.error
+            #expect(error?.remedy == "restore that directory, or delete the VM")
+            #expect(try await records.snapshots.list().items.isEmpty)
             try await cluster.sweep(holder)
             #expect(!cluster.vmms(of: id).contains(holder.name))
             #expect(fileExists("\(copy)/root") && !fileExists(holder.path(volume)))

@@ -121,6 +121,24 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
         try await vm.store.updateSpec { $0.markDeleted(because: .failedCreation) }
     }
 
+    /// Ends the requests for a VM whose disks have not arrived, since its worker does nothing else until they do.
+    func failAllButDeletion(_ error: CoveyError) async throws {
+        try await refresh()
+        let machine = try await vm.store.load()
+        if let request = machine.pendingFork {
+            if request.isSnapshot { try await snapshots.abandon(request.template) }
+            try await vm.store.record(ForkOutcome(template: request.template, error: error))
+        }
+        if let request = machine.pendingMigration { try await vm.failMigration(request, error) }
+        for operation in operations.values.filter({ $0.spec.kind != .deleteMachine }) {
+            try await update(operation) { status in
+                status.state = .failed
+                status.error = error
+            }
+            operations[operation.metadata.id] = nil
+        }
+    }
+
     private struct Verdict {
         var state: OperationState
         var error: CoveyError?

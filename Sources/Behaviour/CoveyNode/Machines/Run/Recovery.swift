@@ -30,7 +30,10 @@ struct Recovery {
             vm.slot.update { $0.hasTriedRecovery = true }
             vm.slot.changes.notify()
         }
-        try await arrival.complete()
+        do { try await arrival.complete() } catch let error as CoveyError where error.code == .notFound {
+            try await operations.failAllButDeletion(error)
+            throw error
+        }
         try await revert.recover()
         for operation in early.take(vm.id) { try await operations.track(operation) }
         let bootID = bootIDOfHandle
