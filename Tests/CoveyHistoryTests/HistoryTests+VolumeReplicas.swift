@@ -43,7 +43,7 @@ extension HistoryTests {
             let host = try await scenario.host(old.status.node)
             try await scenario.covey("vm rm -f db")
             try await scenario.fleet.pass(.seconds(100))
-            try await scenario.fleet.apply(.slowDown, to: host)
+            try #require(scenario.fleet as? SimulatedFleet).failCaptures(on: host)
             try await scenario.covey(Self.machine)
             let new = try await scenario.writer(of: "data") { $0.status.standby != nil }
             try #require(new.replica?.inherited == true)

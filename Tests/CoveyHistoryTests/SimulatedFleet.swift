@@ -216,6 +216,11 @@ final class SimulatedFleet: Fleet {
         try check("mount", node.root) { covey_mount("tmpfs", node.root, "tmpfs", COVEY_MOUNT_REMOUNT, option) }
     }
 
+    /// Makes every round of a running VM's replication fail on a host.
+    func failCaptures(on host: String) throws {
+        try node(host).machine.fail("capture", with: CoveyError(.failure, "the VMM cannot capture its disks"))
+    }
+
     func doom(_ host: String, delay: Int) throws { try node(host).doom(afterCalls: delay) }
 
     func join(_ host: String, through member: String) async throws {

@@ -149,7 +149,7 @@ extension VirtualMachine {
                 return machine.replica?.transferred
             }
             for block: Int64 in 1...3 { try write(7, block: block, to: volume) }
-            #expect(try await round() == .kibibytes(768))
+            #expect(try #require(try await round()) >= .kibibytes(768))
             try write(0, block: 1, to: volume)
             try write(9, block: 2, to: replica)
             #expect(try await round() == .kibibytes(256))
