@@ -399,7 +399,7 @@ let suites: [Target] = [
             + (measuresCoverage ? ["covey"] : []),
         exclude: [
             "Backups", "Docker", "Firecracker", "Sandboxes", "Internet", "Images", "Manual/follow.py", "Packages",
-            "Services",
+            "Power", "Services",
         ]),
 ]
 

@@ -54,6 +54,8 @@ LONG_SHARDS = {
     "package-install": r"\.LongInstallTests/",
     "package-reboot": r"\.LongPackageTests/reboot",
     "package-upgrade": r"\.LongPackageUpgradeTests/",
+    "power": r"\.LongPowerTests/sqlite",
+    "power-etcd": r"\.LongPowerTests/etcd",
     "replace-compose": r"\.LongReplacementTests/compose",
     "replace-service": r"\.LongReplacementTests/service",
     "replace-stack": r"\.LongReplacementTests/stack",
