@@ -20,6 +20,12 @@ struct LongClusterUpgradeTests {
             try await a.succeed("kernel", "import", cluster.programs.kernelPackage)
             var before: [VirtualMachine] = []
             for host in [b, c] { before.append(try await createReplicated(on: host)) }
+            try writeFileAtomically("\(cluster.directory)/key", Array("only-for-this-test".utf8))
+            try await a.succeed(
+                "backup", "store", "add", "offsite", "\(cluster.directory)/backups", "--password-file",
+                "\(cluster.directory)/key")
+            let backup = try await b.succeed("backup", "create", "on-b").lines.joined()
+            try await a.succeed("backup", "schedule", "on-b", "--every", "1h", "--keep", "2")
             try await a.succeed("secret", "create", "password", input: Array("first".utf8))
             try await a.succeed(
                 "service", "create", "--name", "web", "--node", "a", "--min-ready", "1s", "--secret",
@@ -56,7 +62,17 @@ struct LongClusterUpgradeTests {
                     }
                 }
             }
+            try await expectBackups(backup, through: a)
         }
+    }
+
+    /// A backup of the latest release restores, and the schedule that it stored passes to the volume's next VM.
+    private func expectBackups(_ backup: String, through host: LocalCluster.Host) async throws {
+        try await host.succeed("backup", "restore", backup, "--as", "restored")
+        #expect(try await host.succeed("exec", "restored", "cat", "/mark", "/data/mark").lines == ["on-b", "on-b"])
+        try await host.succeed("rm", "-f", "on-b")
+        try await host.succeed("vm", "create", "--name", "next", "--no-start", "--volume", "on-b:/data", "busybox")
+        #expect(try await host.machine("next").spec.backups?.keep == 2)
     }
 
     /// Every node has these features, so they work while the versions are mixed.
