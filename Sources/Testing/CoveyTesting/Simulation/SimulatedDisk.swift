@@ -1,5 +1,6 @@
 internal import CoveySystem
 package import CoveyVMM
+internal import Glibc
 
 /// A raw or qcow2 disk of a simulated guest, which only ever changes the first sector.
 package struct SimulatedDisk: Codable, Sendable {
@@ -53,6 +54,24 @@ package struct SimulatedDisk: Codable, Sendable {
 }
 
 extension SimulatedHost.Process {
+    /// Its disks, under the present names of their files.
+    ///
+    /// A VMM has descriptors. So after a failed fork it still uses the file that has become a layer of its root disk.
+    var disks: [DiskPlan] {
+        var disks = plan.disks + plugged.values
+        guard let root = disks.first?.path, let rootInode, !fileExists(root) else { return disks }
+        let layers = "\(parentFolder(parentFolder(root)))/.layers"
+        let paths = ((try? listFolder(layers)) ?? []).map { "\(layers)/\($0)" }
+        disks[0].path = paths.first { inode(of: $0) == rootInode } ?? root
+        return disks
+    }
+
     /// The disks that the guest can write to.
-    package var writableDisks: [DiskPlan] { (plan.disks + plugged.values).filter { !$0.readOnly } }
+    package var writableDisks: [DiskPlan] { disks.filter { !$0.readOnly } }
+}
+
+/// Nil if there is no such file.
+func inode(of path: String) -> UInt64? {
+    var facts = stat()
+    return stat(path, &facts) == 0 ? UInt64(facts.st_ino) : nil
 }

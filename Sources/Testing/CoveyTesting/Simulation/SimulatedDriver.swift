@@ -44,7 +44,8 @@ package struct SimulatedDriver: PluggingVMMDriver {
             identity.pid = state.pid
             identity.startTime = UInt64(state.pid)
             state.processes[plan.processName] = SimulatedHost.Process(
-                plan: plan, identity: identity, openedSizes: sizes, sharesMemory: plan.state?.template != nil,
+                plan: plan, identity: identity, openedSizes: sizes,
+                rootInode: plan.disks.first.flatMap { inode(of: $0.path) }, sharesMemory: plan.state?.template != nil,
                 guest: kept ?? SimulatedGuest())
             if plan.awaitsMigration { return }
             state.ledger.append(.launched(plan.machine, plan.runGeneration))

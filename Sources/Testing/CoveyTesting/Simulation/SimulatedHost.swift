@@ -23,6 +23,8 @@ package final class SimulatedHost: Sendable {
         package var sizes: [Int: ByteCount] = [:]
         /// The sizes of its disks' files when it opened them, by their serials.
         var openedSizes: [String: Int64] = [:]
+        /// The inode of its root disk's file when it opened that.
+        var rootInode: UInt64?
         /// What disks were limited to while it ran, by their places.
         package var limits: [Int: TrafficLimit] = [:]
         /// What was plugged in while it ran, and not unplugged, by the places.

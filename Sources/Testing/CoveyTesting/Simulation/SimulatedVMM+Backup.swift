@@ -21,7 +21,7 @@ extension SimulatedVMM: BackupVMM {
             throw CoveyError(.notFound, "process \(handle.processName) is gone")
         }
         return try serials.map { serial in
-            guard let plan = (process.plan.disks + process.plugged.values).first(where: { $0.serial == serial }) else {
+            guard let plan = process.disks.first(where: { $0.serial == serial }) else {
                 throw CoveyError(.notFound, "the VMM has no disk \(serial)")
             }
             // A root disk that was empty at the launch has grown with its first sector.
