@@ -173,6 +173,41 @@ def migration(_: None, rounds: int, programs: str) -> list[Figure]:
     ]
 
 
+def received(cluster: LocalCluster, vm: str) -> float:
+    """Waits for a VM's replica of this moment. Returns the megabytes that node b has received so far."""
+    now = datetime.now(UTC)
+    for _attempt in range(240):
+        taken = cluster.inspect(vm)["status"].get("replica", {}).get("takenAt")
+        if taken and datetime.fromisoformat(taken) > now:
+            link = json.loads(cluster.script("in", "b", "ip", "-j", "-s", "link", "show", "eth0"))[0]
+            return float(link["stats64"]["rx"]["bytes"] / 1e6)
+        time.sleep(0.5)
+    raise SystemExit("error: the VM gets no replica")
+
+
+def update(_: None, rounds: int, programs: str) -> list[Figure]:
+    """What the replica's node receives during an update of a service. Reference: the data in its volume."""
+    with LocalCluster(programs) as cluster:
+
+        def writer() -> str:
+            return cluster.covey("a", "vm", "ls", "-q").decode().split()[0]
+
+        def traffic() -> float:
+            before = received(cluster, writer())
+            cluster.covey("a", "service", "update", "bench", "--force")
+            return received(cluster, writer()) - before
+
+        cluster.covey("a", "node", "cordon", "b")
+        cluster.covey("a", "node", "cordon", "c")
+        cluster.covey("a", "volume", "create", "data", "--size", "1G")
+        options = ["--min-ready", "1s", "--ha", "--replicate", "2s", "--volume", "data:/data"]
+        cluster.covey("a", "service", "create", "--name", "bench", *options, "busybox", "sleep", "3600")
+        cluster.covey("a", "node", "uncordon", "b")
+        cluster.covey("a", "exec", writer(), "sh", "-c", "dd if=/dev/urandom of=/data/old bs=1M count=256 conv=fsync")
+        sizes = [traffic() for _round in range(rounds)]
+        return [against("update", sizes, [(256 << 20) / 1e6] * rounds, "MB", "the volume's data")]
+
+
 def replication(_: None, rounds: int, programs: str) -> list[Figure]:
     """What the replica's node receives from the network after a guest has written. Reference: the written bytes."""
     with LocalCluster(programs) as cluster:
@@ -182,22 +217,11 @@ def replication(_: None, rounds: int, programs: str) -> list[Figure]:
         cluster.covey("a", "node", "uncordon", "b")
         cluster.covey("a", "exec", "bench", "sh", "-c", "dd if=/dev/urandom of=/old bs=1M count=128 2>/dev/null; sync")
 
-        def received() -> float:
-            """Waits for a replica of this moment. Returns the megabytes that node b has received so far."""
-            now = datetime.now(UTC)
-            for _attempt in range(240):
-                taken = cluster.inspect("bench")["status"].get("replica", {}).get("takenAt")
-                if taken and datetime.fromisoformat(taken) > now:
-                    link = json.loads(cluster.script("in", "b", "ip", "-j", "-s", "link", "show", "eth0"))[0]
-                    return float(link["stats64"]["rx"]["bytes"] / 1e6)
-                time.sleep(0.5)
-            raise SystemExit("error: the VM gets no replica")
-
         def traffic(mebibytes: int) -> float:
-            before = received()
+            before = received(cluster, "bench")
             write = f"dd if=/old of=/new bs=1M count={mebibytes} conv=notrunc,fsync 2>/dev/null"
             cluster.covey("a", "exec", "bench", "sh", "-c", write)
-            return received() - before
+            return received(cluster, "bench") - before
 
         return [
             against(

@@ -15,7 +15,7 @@ from .figures import alone, against
 from .forks import fork_memory, forks, snapshot_pause, starts
 from .hardware import hardware
 from .http_api import http
-from .migration import migration, replication
+from .migration import migration, replication, update
 from .networks import network
 from .proxy import egress_proxy
 from .quicksand import quicksand
@@ -158,6 +158,7 @@ SUITES = {
     "service-steps": (service_steps, False, True),
     "migration": (migration, False, False),
     "replication": (replication, False, False),
+    "update": (update, False, False),
     "overlay": (overlay, False, False),
     "cluster-port": (cluster_port, False, False),
     "task-run": (task_run, True, False),

@@ -1,17 +1,18 @@
 """A host whose disk is a loop-mounted file, so that a copy of the file has only what the host has written out."""
 
 import contextlib
-import ctypes
 import json
 import os
 import shlex
 import signal
 import subprocess
+import sys
 import time
 import uuid
 from pathlib import Path
 
-PR_SET_CHILD_SUBREAPER = 36
+# Runs its arguments after prctl(PR_SET_CHILD_SUBREAPER), which an exec keeps.
+SUBREAPER = "import ctypes, os, sys; ctypes.CDLL(None).prctl(36, 1, 0, 0, 0); os.execvp(sys.argv[1], sys.argv[1:])"
 
 
 def run(*command, stdin=None):
@@ -81,12 +82,11 @@ class Host:
         daemon = [os.environ["COVEY"], "daemon", "--root", self.root]
         with self.log.open("a") as log:
             self.init = subprocess.Popen(
-                ["unshare", "--mount", "sh", "-ec", script, boot_id, *daemon],
+                [sys.executable, "-c", SUBREAPER, "unshare", "--mount", "sh", "-ec", script, boot_id, *daemon],
                 env=os.environ | {"COVEY_GUEST_KERNEL_ARGUMENTS": "norandmaps"},
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                preexec_fn=lambda: ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0),
             )
         failed = Path(f"{boot_id}.failed")
         eventually("the daemon responds", lambda: failed.exists() or self.attempt("ps -q").returncode == 0)
