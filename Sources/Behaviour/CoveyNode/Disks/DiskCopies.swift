@@ -171,10 +171,9 @@ final class DiskCopies: Sendable {
         guard try await idle.copy(others, progress: { _, _ in }) else { return nil }
         if !run.state.isPaused { await flush(run, of: name) }
         copies.takenAt = node.clock.now()
-        do { if !disks.isEmpty { try await copy(disks, of: machine, in: run.vmm, under: lease, progress) } } catch let
-            error
-            where !Task.isCancelled
-        {
+        do {
+            if !disks.isEmpty { try await copy(disks, of: machine, in: run.vmm, under: lease, progress) }
+        } catch let error where !Task.isCancelled {
             if try await node.pool.run({ try freeSpace(in: directory) }) < .mebibytes(64) {
                 throw CoveyError.diskFull("the disks of vm \(name) cannot be copied")
             }

@@ -79,9 +79,7 @@ final class VolumeReplicator: Sendable {
         }
         let present = try await repositories.nodes.present()
         return try await repositories.nodes.list().items.filter { other in
-            other.metadata.id != node.id && present.contains(other.metadata.id) && other.closure == nil
-                && other.status.address != nil
-                && !other.status.conditions.contains { $0.type == .schedulable && $0.state == .no }
+            other.metadata.id != node.id && present.contains(other.metadata.id) && other.takesVolumeReplicas
         }.max { rank($0) < rank($1) }?.metadata.id
     }
 

@@ -10,6 +10,12 @@ extension Node {
         return status.conditions.contains { $0.reason == Self.shuttingDown } ? "is shutting down" : nil
     }
 
+    /// Whether a volume's replica may be sent to it, if it is present.
+    package var takesVolumeReplicas: Bool {
+        closure == nil && status.address != nil
+            && !status.conditions.contains { $0.type == .schedulable && $0.state == .no }
+    }
+
     /// Errors: ``ErrorCode/conflict`` if it has a ``closure``.
     package func requireOpen() throws(CoveyError) {
         guard let closure else { return }

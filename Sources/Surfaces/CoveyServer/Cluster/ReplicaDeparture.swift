@@ -67,9 +67,7 @@ struct ReplicaDeparture: Sendable {
                 remedy: "see covey vm set \(writer.name) --ha --replicate 1m, or \(release)")
         }
         let hasTarget = try await context.listNodes().contains { other in
-            ![node, owner].contains(other.metadata.id) && other.isReady && other.closure == nil
-                && other.status.address != nil
-                && !other.status.conditions.contains { $0.type == .schedulable && $0.state == .no }
+            ![node, owner].contains(other.metadata.id) && other.isReady && other.takesVolumeReplicas
         }
         guard !hasTarget else { return }
         throw CoveyError(.exhausted, "no other node can take \(what)", remedy: "add or uncordon a node, or \(release)")
