@@ -55,6 +55,27 @@ extension HistoryTests {
         }
     }
 
+    @Test("a volume outlasts a successor whose image is lost with their node")
+    func lostImage() async throws {
+        try await Scenario.with { scenario in
+            let old = try await database(scenario)
+            try #require(try await scenario.host(old.status.node) == "a")
+            let register = "image register new \(scenario.fleet.materials.image)"
+            let create = "vm create --name db \(Scenario.size) --volume data:/data --ha --replicate 1h new"
+            try await scenario.covey("vm rm -f db")
+            try await scenario.covey(register)
+            try await scenario.powerOff("a")
+            try await scenario.fleet.launch(create.split(separator: " ").map(String.init), on: "b")
+            try await scenario.until("it waits") { $0.machines.first?.failoverBlock != nil }
+            try await scenario.covey("node rm --force a")
+            try await scenario.until("its creation has failed") { $0.machines.isEmpty }
+            try await scenario.covey("image rm new")
+            try await scenario.covey(register)
+            try await scenario.covey(create)
+            #expect(try await scenario.read(try await scenario.writer(of: "data")) == "last")
+        }
+    }
+
     @Test("a slot that is filled while its node is lost starts from the volume's replica")
     func slotOnLostNode() async throws {
         try await Scenario.with { scenario in

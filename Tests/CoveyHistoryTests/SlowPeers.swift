@@ -2,7 +2,7 @@ import CoveyModel
 import CoveyStorage
 import Synchronization
 
-/// Delays the whole copies that a slow host sends, so that other steps happen in the meantime.
+/// Delays the whole copies that a slow host sends or compares, so that other steps happen in the meantime.
 struct SlowPeers: MachinePeers {
     let peers: any MachinePeers
     let node: SimulatedNode
@@ -25,6 +25,7 @@ struct SlowPeers: MachinePeers {
     }
 
     func digests(of header: CopyHeader, on node: NodeID, to sink: @escaping DigestSink) async throws {
+        try await delay()
         try await peers.digests(of: header, on: node, to: sink)
     }
 

@@ -52,8 +52,11 @@ extension Operator {
     }
 
     /// What must outlast a failover. A service may replace its VM at any time, but keeps the volumes.
+    ///
+    /// An inherited replica has no root disk, and the creation of its VM fails if the image is lost with the node.
     private func lasting(of machine: VirtualMachine) -> [String] {
-        machine.spec.service == nil ? [machine.metadata.name] : machine.spec.writableVolumes.map(\.volume)
+        let hasOwn = machine.spec.service == nil && machine.replica?.inherited == false
+        return hasOwn ? [machine.metadata.name] : machine.spec.writableVolumes.map(\.volume)
     }
 
     private mutating func force(_ node: String, _ step: Step) async throws -> Reply? {
