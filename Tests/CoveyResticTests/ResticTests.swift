@@ -186,6 +186,21 @@ struct ResticTests {
         #expect(failure("Save(<lock/1a>)", "open /s/locks/1a: read-only file system")?.isAboutLock == true)
         #expect(failure("Save(<lock/1a>)", "no space left on device", seconds: 301) == nil)
         #expect(failure("Remove(<lock/1a>)", "Access Denied") == nil)
+
+        func outage(_ attempts: [(seconds: Int, request: String)]) -> ResticFailure? {
+            var repeated = RepeatedRequests(limit: .seconds(300))
+            var text = ""
+            return attempts.compactMap { seconds, request in
+                text += "\(request) returned error, retrying after 1.\(seconds)s: connect: connection refused\n"
+                return repeated.failure(in: ResticRetries(errors: Array(text.utf8)), after: .seconds(seconds))
+            }.first
+        }
+        let minutes = Array(stride(from: 0, through: 360, by: 60))
+        #expect(outage(minutes.map { ($0, "Save(<data/1a>)") })?.kind == .unreachable)
+        #expect(outage(minutes.dropLast().map { ($0, "Save(<data/1a>)") }) == nil)
+        #expect(outage(minutes.map { ($0, "Save(<data/\($0)>)") }) == nil)
+        #expect(outage(minutes.map { ($0, "Save(<lock/1a>)") }) == nil)
+        #expect(outage([(0, "List(data)"), (400, "List(data)"), (401, "List(data)")]) == nil)
     }
 
     @Test("secrets are in no argument and no error")

@@ -119,6 +119,7 @@ final class ResticProcess: Sendable {
         var waits = [errors.raw, process.raw].map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) }
         let start = ContinuousClock.now
         var progress = (bytes: Int64(0), at: start)
+        var repeated = RepeatedRequests(limit: Self.stallLimit)
         var futile: ResticFailure?
         var verdict: Outcome?
         var killAt: ContinuousClock.Instant?
@@ -128,7 +129,9 @@ final class ResticProcess: Sendable {
             if waits[0].revents != 0 {
                 let part = try readSome(errors.raw) ?? []
                 text = Array((text + part).suffix(Self.keptErrors))
-                futile = ResticRetries(errors: text).failure(after: .now - start)
+                let retries = ResticRetries(errors: text)
+                let elapsed = ContinuousClock.now - start
+                futile = retries.failure(after: elapsed) ?? repeated.failure(in: retries, after: elapsed)
                 if part.isEmpty { waits[0].fd = -1 }
             } else if hasExited {
                 break

@@ -19,6 +19,14 @@ struct ResticRetries {
 
     var last: String? { lines.last }
 
+    /// The last line about each request, except those about locks.
+    var latest: [String: String] {
+        lines.filter { !Self.isAboutLock($0) }.reduce(into: [:]) { latest, line in
+            guard let marker = line.firstRange(of: Self.marker) else { return }
+            latest[String(line[..<marker.lowerBound])] = line
+        }
+    }
+
     /// The failure to end restic with, once more retries are not worth waiting for.
     func failure(after elapsed: Duration) -> ResticFailure? {
         let futile = lines.filter { Self.isFutile($0, after: elapsed) }
