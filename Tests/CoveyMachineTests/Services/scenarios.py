@@ -144,11 +144,18 @@ class Nodes(unittest.TestCase):
 
 class Volumes(unittest.TestCase):
     def await_backup(self):
+        """Returns the backup that the first slot's status names, which must have that VM's volume."""
+
         def conditions():
             return {condition["type"]: condition["state"] for condition in replicas()[0]["status"]["conditions"]}
 
         eventually(lambda: conditions().get("BackedUp") == "true")
-        self.assertIn(names()[0], covey("backup ls").stdout)
+        vm = replicas()[0]
+        (backup,) = hosts.read("backup ls web")["items"]
+        self.assertEqual(vm["status"]["backup"]["lastBackup"], backup["id"])
+        self.assertEqual(backup["volumeIDs"], [mount["volumeID"] for mount in vm["spec"]["volumes"]])
+        self.assertEqual(vm["spec"]["backups"]["keep"], 2)
+        return backup["id"]
 
     def expect_data(self, on="a"):
         self.assertEqual([covey(f"exec {name} cat /data/f", on).stdout for name in names(on)], ["1\n", "2\n"])
@@ -161,13 +168,13 @@ class Volumes(unittest.TestCase):
         key.write_text("only-for-this-test")
         covey(f"backup store add offsite {hosts.DIRECTORY}/backups --password-file {key}")
         covey(f"backup schedule {names()[0]} --every 1h --keep 2")
-        self.await_backup()
+        first = self.await_backup()
         with traffic():
             self.assertIn("stops before its successor starts", covey("service update web -e A=b").stderr)
             covey("service update web --replicas 1")
             covey("service update web --replicas 2")
         self.expect_data()
-        self.await_backup()
+        self.assertEqual(self.await_backup(), first, "the successor continues the schedule")
 
         eventually(lambda: all("replica" in vm["status"] for vm in replicas()))
         before = names()
