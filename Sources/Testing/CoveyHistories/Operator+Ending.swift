@@ -79,7 +79,8 @@ extension Operator {
         try await eventually { me in
             let open = try await me.fleet.records(from: me.records.members[0], withOperations: true)?.operations ?? []
             guard let first = open.first(where: { !$0.status.state.isFinal }) else { return }
-            throw Violation(.recovers, "operation \(first.spec.kind) on \(first.spec.target) does not end")
+            let state = me.records.machine(first.spec.target.name).map { ": \($0.status)" } ?? ""
+            throw Violation(.recovers, "operation \(first.spec.kind) on \(first.spec.target) does not end\(state)")
         }
     }
 

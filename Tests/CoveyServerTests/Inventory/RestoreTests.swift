@@ -1,8 +1,10 @@
+import CoveyControl
 import CoveyModel
 import CoveyRepositories
 import CoveyStorage
 import CoveySystem
 import CoveyTesting
+import Logging
 import Testing
 
 @testable import CoveyNode
@@ -65,6 +67,37 @@ struct RestoreTests {
             #expect(cluster.vmms(of: id) == ["b"])
             #expect(try await cluster.repositories.volumes.get(volume).spec.attachments.isEmpty)
             #expect(try cluster.read(cluster.a.path(volume)) == "data")
+        }
+    }
+
+    @Test("a VM that was waiting for its volume's node starts where that volume has moved")
+    func waiting() async throws {
+        try await AgentCluster.with { cluster in
+            let volume = try await cluster.addVolume("data", on: cluster.a)
+            let first = try await cluster.addMachine("first", on: cluster.a, volume: volume)
+            var spec = try await cluster.repositories.machines.get(first).spec
+            try await cluster.delete(first)
+            spec.placement = Placement()
+            spec.placement?.nodeID = cluster.a.id
+            let id = try await cluster.repositories.machines.create(
+                .standard, name: "waiting", spec: spec, node: nil, requestID: "waiting"
+            ).machine.metadata.id
+            let backup = try await cluster.backup()
+            let controller = PlacementController(
+                cluster.repositories, node: cluster.a.id, now: AgentCluster.now,
+                logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+            _ = try await controller.pass()
+            try await cluster.wait(id) { $0.status.phase == .running }
+            try await cluster.migrate(id, to: cluster.b, .cold)
+            try await cluster.delete(id)
+
+            try await cluster.restore(backup)
+            try await until {
+                _ = try await controller.pass()
+                return try await cluster.repositories.machines.get(id).status.node == cluster.b.id
+            }
+            try await cluster.wait(id) { $0.status.phase == .running }
+            #expect(try cluster.read(cluster.b.path(volume)) == "data")
         }
     }
 

@@ -61,6 +61,24 @@ extension RestoreCorrection {
         }
     }
 
+    /// Lets a VM that waits for the former node of a volume be placed where that volume is now.
+    func followVolumes(of id: MachineID) async throws {
+        try await change(id) { loaded, draft in
+            let spec = loaded.record.spec
+            guard loaded.status.node == nil, let awaited = spec.placement?.nodeID, spec.placement?.node == nil,
+                spec.shares.isEmpty
+            else { return loaded.status }
+            for volume in spec.volumeIDs {
+                let node = try await ifFound { try await Volumes(core).get(volume) }?.status.node
+                guard let node, node != awaited else { continue }
+                loaded.record.spec.placement?.nodeID = nil
+                try machines.table.change(&loaded, &draft)
+                break
+            }
+            return loaded.status
+        }
+    }
+
     /// Whether the backup was taken during a move whose files its new node has yet to put in place.
     func isArriving(_ machine: VirtualMachine) -> Bool {
         guard let move = machine.status.move, newest(of: machine) == move.number else { return false }

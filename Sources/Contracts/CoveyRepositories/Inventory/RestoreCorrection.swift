@@ -36,6 +36,7 @@ struct RestoreCorrection {
         }
         for machine in machines where !machine.spec.volumes.isEmpty && !isArriving(machine) {
             try await detachDistantVolumes(from: machine.metadata.id)
+            try await followVolumes(of: machine.metadata.id)
         }
         for snapshot in try await Snapshots(core).list().items { try await correct(snapshot) }
         for image in try await Images(core).list().items {
