@@ -30,7 +30,7 @@ package enum Activity: Sendable, CaseIterable {
     case finalRound
 
     package enum Outcome: Sendable {
-        /// Both go on, or they cannot meet because only one of them has a run.
+        /// Both run concurrently, or they never overlap because only one of them needs a running VM.
         case proceeds
         /// It waits, or is refused if a user can try again.
         case waits
