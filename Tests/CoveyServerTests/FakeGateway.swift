@@ -343,11 +343,13 @@ private struct FakeBackups: BackupGateway {
     private let failure = CoveyError(.corrupt, "the download failed")
 
     func download(
-        _ stored: StoredBackup, _ contents: BackupContents, from access: BackupAccess, disks: SpoolToken,
+        _ stored: StoredBackup, _ selection: BackupSelection, from access: BackupAccess, disks: SpoolToken,
         kernel: SpoolToken?, progress: @escaping @Sendable (Int64) -> Void
     ) throws { throw failure }
 
     func addVolume(_ index: Int, in disks: SpoolToken, _ metadata: Metadata<Volume>, format: VolumeFormat) throws {
         throw failure
     }
+
+    func installRootDisk(in disks: SpoolToken, of machine: MachineID, original: MachineID) throws { throw failure }
 }

@@ -29,12 +29,14 @@ extension QEMUMachine {
         let overwritten: Qcow2Capture
     }
 
-    package func copy(_ copies: [DiskCopy], progress: @escaping @Sendable (Int64, Int64) -> Void) async throws {
+    package func copy(_ copies: [DiskCopy], pause: CopyPause?, progress: @escaping @Sendable (Int64, Int64) -> Void)
+        async throws
+    {
         try await abortCopy()
         try await limits.moveToDevices()
         try await UndoList.undoingOnFailure { undo in
             undo.add { try await self.abortCopy() }
-            try await finishCopy(startCopy(copies), progress: progress)
+            try await finishCopy(startCopy(copies, pause: pause), progress: progress)
         }
     }
 
@@ -43,7 +45,7 @@ extension QEMUMachine {
         try await client.removeDescriptorSets(in: Self.copySets)
     }
 
-    func startCopy(_ copies: [DiskCopy]) async throws -> StartedCopy {
+    func startCopy(_ copies: [DiskCopy], pause: CopyPause? = nil) async throws -> StartedCopy {
         let disks = try await client.disks(copies.map(\.serial))
         var actions: [JSONValue] = []
         var started = StartedCopy()
@@ -60,8 +62,24 @@ extension QEMUMachine {
                 actions.append(wholeCopies.backup(of: disk, index, .all))
             }
         }
-        try await client.execute("transaction", .object(["actions": .array(actions)]), within: .seconds(60))
+        try await during(pause) {
+            try await client.execute("transaction", .object(["actions": .array(actions)]), within: .seconds(60))
+        }
         return started
+    }
+
+    private func during(_ pause: CopyPause?, _ fixInstant: () async throws -> Void) async throws {
+        guard let pause else { return try await fixInstant() }
+        let wasRunning = try await status() == "running"
+        try await UndoList.undoingOnFailure { undo in
+            if wasRunning { undo.add { try await self.resume() } }
+            try await self.pause()
+            try await pause.whileStopped()
+            guard try await status() != "running" else { throw CoveyError(.conflict, "the VM was resumed meanwhile") }
+            try await fixInstant()
+            if wasRunning { try await resume() }
+        }
+        await pause.ended()
     }
 
     func finishCopy(_ started: StartedCopy, progress: @escaping @Sendable (Int64, Int64) -> Void) async throws {

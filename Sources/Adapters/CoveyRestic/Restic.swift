@@ -10,6 +10,8 @@ internal import Synchronization
 /// A backup is two snapshots: the archive, and then the manifest. restic saves a snapshot of its standard input even if the
 /// writer has died, so only the manifest shows that the archive is complete.
 package struct Restic: BackupEngine {
+    private struct Format: Decodable { var version: Int }
+
     private static let largestOutput = 64 << 20
 
     private let commands: ResticCommands
@@ -45,28 +47,30 @@ package struct Restic: BackupEngine {
         return BackupListing(backups, gap: gap)
     }
 
-    package func write(
-        _ backup: Backup, _ manifest: BackupManifest, to access: BackupAccess, archive: @escaping PipeTransfer
-    ) async throws {
+    package func write(_ backup: Backup, to access: BackupAccess, archive: @escaping PipeTransfer) async throws {
+        try await save(.archive, of: backup, to: access, archive)
+    }
+
+    package func write(_ backup: Backup, to access: BackupAccess, manifest: some VersionedManifest) async throws {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .prettyPrinted]
         let text = Array(try encoder.encode(manifest))
-        try await save(.archive, of: backup, to: access, archive)
         try await save(.manifest, of: backup, to: access) { try writeAll($0, text) }
     }
 
-    package func manifest(of stored: StoredBackup, in access: BackupAccess) async throws -> BackupManifest {
-        struct Format: Decodable { var version: Int }
+    package func manifest<Manifest: VersionedManifest>(
+        _: Manifest.Type, of stored: StoredBackup, in access: BackupAccess
+    ) async throws -> Manifest {
         let arguments = try Self.dump(.manifest, stored.manifest, of: stored)
         let text = Data(try await explained(access) { try await query(arguments, access).output })
         do {
             let version = try JSONDecoder().decode(Format.self, from: text).version
-            guard version <= BackupManifest.currentVersion else {
+            guard version <= Manifest.currentVersion else {
                 throw CoveyError(
                     .unsupported, "backup \(stored.backup.id) has format \(version), which this version cannot read",
                     remedy: "upgrade Covey")
             }
-            return try JSONDecoder().decode(BackupManifest.self, from: text)
+            return try JSONDecoder().decode(Manifest.self, from: text)
         } catch is DecodingError {
             throw CoveyError(
                 .corrupt, "the manifest of backup \(stored.backup.id) cannot be read", remedy: "use another backup")

@@ -28,12 +28,17 @@ enum SnapshotTags {
         let series =
             backup.volumeIDs.map { "volume=\($0)" }
             + [backup.service.map { "service=\($0)" }, backup.position.map { "position=\($0)" }].compactMap(\.self)
+        // Releases without stacks pass over a snapshot that names no VM.
+        let machine = backup.isOfMachine ? ["vm=\(backup.vm)", "vm-id=\(backup.vmID)"] : []
+        let stack = backup.stack.map {
+            ["stack=\($0.name)", "stack-backup=\($0.backup)", "series=\($0.series)", "role=\($0.role.rawValue)"]
+        }
         let own = [
-            "backup=\(backup.id)", "part=\(part.rawValue)", "vm=\(backup.vm)", "vm-id=\(backup.vmID)",
+            "backup=\(backup.id)", "part=\(part.rawValue)",
             "tenant=\(backup.tenant)", "taken=\(backup.takenAt.milliseconds)", "size=\(backup.size.bytes)",
             "scheduled=\(backup.scheduled)",
         ]
-        return (own + series).map { prefix + $0 }
+        return (own + machine + series + (stack ?? [])).map { prefix + $0 }
     }
 
     /// Reads the output of `restic snapshots --json`. Snapshots of other programs are left out.
@@ -61,16 +66,24 @@ enum SnapshotTags {
         func value(_ name: String) -> String? { values(name).first }
         // Up to the year 9999, as the API's timestamps.
         guard let id = value("backup").flatMap({ BackupID($0) }), let part = value("part").flatMap(Part.init),
-            let vm = value("vm"), let vmID = value("vm-id").flatMap({ MachineID($0) }), let tenant = value("tenant"),
+            let tenant = value("tenant"),
             let taken = value("taken").flatMap({ Int64($0) }), (0..<253_402_300_800_000).contains(taken),
             let size = value("size").flatMap({ Int64($0) }), size >= 0
         else { return nil }
+        let vmID = value("vm-id").flatMap { MachineID($0) }
         var backup = Backup(
-            id: id, store: store, vm: vm, vmID: vmID, tenant: tenant, takenAt: Timestamp(milliseconds: taken),
+            id: id, store: store, vm: value("vm") ?? "", vmID: vmID ?? MachineID(high: 0, low: 0), tenant: tenant,
+            takenAt: Timestamp(milliseconds: taken),
             size: ByteCount(size), scheduled: value("scheduled") == "true")
         backup.volumeIDs = values("volume").compactMap { VolumeID($0) }.sorted()
         backup.service = value("service")
         backup.position = value("position")
-        return (backup, part)
+        if let name = value("stack"), let whole = value("stack-backup").flatMap({ BackupID($0) }),
+            let series = value("series").flatMap({ BackupSeries($0) }),
+            let role = value("role").flatMap(StackBackupPart.Role.init)
+        {
+            backup.stack = StackBackupPart(name: name, backup: whole, series: series, role: role)
+        }
+        return backup.isOfMachine && (vmID == nil || backup.vm.isEmpty) ? nil : (backup, part)
     }
 }

@@ -15,15 +15,19 @@ private struct LocalBackups: BackupGateway {
     let reader: BackupReader
 
     func download(
-        _ stored: StoredBackup, _ contents: BackupContents, from access: BackupAccess, disks: SpoolToken,
+        _ stored: StoredBackup, _ selection: BackupSelection, from access: BackupAccess, disks: SpoolToken,
         kernel: SpoolToken?, progress: @escaping @Sendable (Int64) -> Void
     ) async throws {
         try await reader.download(
-            stored, contents, from: access, disks: "\(disks)", kernel: kernel?.description, progress: progress)
+            stored, selection, from: access, disks: "\(disks)", kernel: kernel?.description, progress: progress)
     }
 
     func addVolume(_ index: Int, in disks: SpoolToken, _ metadata: Metadata<Volume>, format: VolumeFormat) async throws
     {
         try await reader.addVolume(index, in: "\(disks)", metadata, format: format)
+    }
+
+    func installRootDisk(in disks: SpoolToken, of machine: MachineID, original: MachineID) async throws {
+        try await reader.installRootDisk(in: "\(disks)", of: machine, original: original)
     }
 }

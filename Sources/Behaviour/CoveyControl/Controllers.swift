@@ -63,6 +63,12 @@ package struct Controllers: Sendable {
                 var services = ServiceController(repositories, node: node, clock: clock, logger: logger)
                 try await services.run()
             }
+            group.addTask {
+                try await StackBackupScheduler(
+                    repositories: repositories, node: node, now: now, clock: clock, logger: logger
+                )
+                .run()
+            }
             if isShared {
                 group.addTask { try await assignVoters(repositories.nodes) }
                 group.addTask {
@@ -77,6 +83,7 @@ package struct Controllers: Sendable {
                     try await repositories.operations.prune()
                     try await repositories.events.prune()
                     try await repositories.networks.sweep()
+                    try await repositories.stacks.sweep()
                     try await repositories.clusterPorts.pruneWithdrawals()
                 }
             }

@@ -10,7 +10,9 @@ package struct StoredBackup: Hashable, Sendable {
 
     package init(_ backup: Backup) { self.backup = backup }
 
-    package var isComplete: Bool { archive != nil && manifest != nil }
+    package var isComplete: Bool {
+        (archive != nil || backup.isOfWholeStack) && (manifest != nil || backup.stack?.role == .data)
+    }
 }
 
 /// What could be read of a store's list of backups.
@@ -40,16 +42,44 @@ package protocol BackupEngine: Sendable {
     /// The backups that can be read. A damaged one does not hide the others.
     func list(_ access: BackupAccess) async throws -> BackupListing
 
-    /// Stores an archive, and then its manifest. `archive` may be called again, and then starts from the beginning.
-    func write(_ backup: Backup, _ manifest: BackupManifest, to access: BackupAccess, archive: @escaping PipeTransfer)
-        async throws
+    /// Stores a backup's archive. `archive` may be called again, and then starts from the beginning.
+    func write(_ backup: Backup, to access: BackupAccess, archive: @escaping PipeTransfer) async throws
+
+    /// Stores a backup's manifest, which must come last.
+    func write(_ backup: Backup, to access: BackupAccess, manifest: some VersionedManifest) async throws
 
     /// Errors: also ``ErrorCode/unsupported`` for a newer format.
-    func manifest(of stored: StoredBackup, in access: BackupAccess) async throws -> BackupManifest
+    func manifest<Manifest: VersionedManifest>(_: Manifest.Type, of stored: StoredBackup, in access: BackupAccess)
+        async throws -> Manifest
 
     /// Reads a backup's archive, which `archive` must read to its end. All data is checked against its hash.
     func read(_ stored: StoredBackup, from access: BackupAccess, archive: @escaping PipeTransfer) async throws
 
     /// Deletes backups, and then the data that only they have. One that cannot be deleted keeps its data.
     func remove(_ backups: [StoredBackup], from access: BackupAccess) async throws
+}
+
+extension [StoredBackup] {
+    /// These backups of stacks with all their parts. Each comes before its parts, and so is deleted first.
+    package func withParts(of wholes: Set<BackupID>) -> [StoredBackup] {
+        let all = filter { $0.backup.stack.map { wholes.contains($0.backup) } == true }
+        return all.filter(\.backup.isOfWholeStack) + all.filter { !$0.backup.isOfWholeStack }
+    }
+}
+
+/// The disks that are taken from an archive, each with the lengths that it may have.
+package struct BackupSelection: Sendable {
+    /// The root disk or the image; nil skips it.
+    package var root: ClosedRange<Int64>?
+    /// By their positions in the archive.
+    package var volumes: [Int: ClosedRange<Int64>] = [:]
+
+    /// Of nothing, which only checks the archive.
+    package init() {}
+
+    /// Of all disks of a VM.
+    package init(_ contents: BackupContents) {
+        root = contents.rootDisk.bytes...contents.rootDisk.bytes
+        for (index, volume) in contents.volumes.enumerated() { volumes[index] = volume.size.bytes...volume.size.bytes }
+    }
 }

@@ -26,6 +26,20 @@ package struct DiskCopy: Sendable {
     }
 }
 
+/// Lets several guests be copied at one instant.
+package struct CopyPause: Sendable {
+    /// Runs while the CPUs are stopped. The copy shows the disks as they are when it returns.
+    package let whileStopped: @Sendable () async throws -> Void
+    /// Called when the CPUs may run again, unless the copy fails first.
+    package let ended: @Sendable () async -> Void
+
+    package init(whileStopped: @escaping @Sendable () async throws -> Void, ended: @escaping @Sendable () async -> Void)
+    {
+        self.whileStopped = whileStopped
+        self.ended = ended
+    }
+}
+
 /// A VMM that copies the disks of a running guest as they were at one instant.
 package protocol BackupVMM: RunningVMM {
     /// Captures disks into files in a directory, while the guest keeps running.
@@ -42,9 +56,11 @@ package protocol BackupVMM: RunningVMM {
     ///
     /// The copies are not synced.
     ///
-    /// - Parameter progress: Gets the position in the disks and their total size, holes included.
+    /// - Parameters:
+    ///   - pause: Nil keeps the CPUs running.
+    ///   - progress: Gets the position in the disks and their total size, holes included.
     func copy(
-        _ disks: [DiskCopy], progress: @escaping @Sendable (_ done: Int64, _ total: Int64) -> Void
+        _ disks: [DiskCopy], pause: CopyPause?, progress: @escaping @Sendable (_ done: Int64, _ total: Int64) -> Void
     ) async throws
 
     /// Ends whatever an interrupted copy has left in the VMM. Idempotent.

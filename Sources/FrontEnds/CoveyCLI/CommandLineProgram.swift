@@ -127,7 +127,7 @@ struct RootCommand: AsyncParsableCommand {
                         NetworkCommand.self, SnapshotCommand.self, BackupCommand.self, PoolCommand.self,
                         TaskCommand.self, WorkspaceCommand.self, SecretCommand.self, ServiceCommand.self,
                     ]),
-                CommandGroup(name: "Stack", subcommands: [ApplyCommand.self, ExportCommand.self]),
+                CommandGroup(name: "Stack", subcommands: [ApplyCommand.self, ExportCommand.self, StackCommand.self]),
                 CommandGroup(name: "Cluster", subcommands: [ClusterCommand.self, NodeCommand.self]),
                 CommandGroup(
                     name: "Team",

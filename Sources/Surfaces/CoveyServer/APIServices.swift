@@ -46,6 +46,7 @@ package enum APIServices {
         NetworkService.self,
         NodeService.self, OperationService.self, PoolService.self, RegistryService.self, RoleService.self,
         SecretService.self, ServicesService.self, ShellService.self, SnapshotService.self, StreamService.self,
+        StackService.self,
         SystemService.self,
         TaskService.self,
         TenantService.self, TokenService.self, VolumeService.self,

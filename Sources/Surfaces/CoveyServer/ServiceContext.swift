@@ -31,6 +31,8 @@ package final class ServiceContext: Sendable {
     let elapsed: @Sendable () -> Duration
     /// The snapshots that are being copied to this node.
     let replications = Turns<SnapshotID>()
+    /// The stacks that are being restored on this node, by tenant and name.
+    let stackRestores = Turns<String>()
     /// Where HTTP is served.
     let http: HTTPAddress
     let loginCodes = LoginCodes()

@@ -14,6 +14,12 @@ package struct StackResource: Hashable, Sendable {
     package var revision: Int64
     /// What it has that no stack can say, for people.
     package var unsaid: [String] = []
+    /// The volumes without whose data a service does not start.
+    package var neededVolumes: [String] = []
+    /// Whether the name of its image has been given to another image since.
+    package var hasOldImage = false
+    /// Why a VM that should be running has never started.
+    package var startError: CoveyError?
 
     /// Puts the parts together.
     package init(
@@ -28,7 +34,7 @@ package struct StackResource: Hashable, Sendable {
     }
 
     /// The machines that it waits for.
-    var after: [String] {
+    package var after: [String] {
         guard case .list(let names) = fields["after"] else { return [] }
         return names
     }

@@ -107,6 +107,13 @@ package struct StackFile {
                     key, "unknown \(singular) key \(word)",
                     remedy: StackHint.forKey(word, known: kind.fields.map(\.name)))
             }
+            if value.tag.description == "!reset" {
+                guard let reset = field.reset else {
+                    throw refusal(value, "\(word) cannot be reset", remedy: "write the value that it is to have")
+                }
+                fields[word] = reset
+                continue
+            }
             if value.isNothing || (value.scalar?.string == "" && word != "entrypoint") { continue }
             fields[word] = try self.value(value, field)
         }

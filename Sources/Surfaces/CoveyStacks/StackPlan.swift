@@ -1,39 +1,5 @@
 package import CoveyModel
 
-/// What becomes of one thing.
-package struct StackStep: Hashable, Sendable {
-    /// What is done.
-    package enum Action: String, Hashable, Sendable {
-        case create, change
-        /// Removed and made anew: a field differs that cannot change.
-        case replace
-        case keep
-        /// The stack made it and does not declare it any more.
-        case remove
-    }
-
-    /// A field that differs.
-    package struct Difference: Hashable, Sendable {
-        /// Its name.
-        package let field: String
-        /// What is there; nil is nothing.
-        package let from: StackValue?
-        /// What is declared.
-        package let to: StackValue
-        /// Whether only another in its place can have it.
-        package let isFixed: Bool
-    }
-
-    /// What is done.
-    package let action: Action
-    /// What is declared; for a removal what is there.
-    package let resource: StackResource
-    /// What is there.
-    package let there: StackResource?
-    /// What differs, in the order of the kind's fields.
-    package let differences: [Difference]
-}
-
 /// From what is declared and what is there to what is done.
 package struct StackPlan: Hashable, Sendable {
     /// What is done, in this order.
@@ -54,12 +20,18 @@ package struct StackPlan: Hashable, Sendable {
     }
 
     /// Plans. Errors: ``ErrorCode/conflict`` for what another stack made, and for what cannot be changed where nothing
-    /// may be replaced; ``ErrorCode/invalid`` for a disk or volume that would shrink.
+    /// may be replaced; ``ErrorCode/invalid`` for a disk or volume that would shrink; ``ErrorCode/notFound`` for a
+    /// service's lost volume, which would be created empty.
     package init(_ stack: Stack, there: [StackResource], _ permissions: Permissions = Permissions()) throws(CoveyError)
     {
         var steps: [StackStep] = []
         for declared in stack.resources {
             let existing = there.first { $0.kind == declared.kind && $0.name == declared.name }
+            if existing == nil, declared.kind == .volumes,
+                let user = there.first(where: { $0.neededVolumes.contains(declared.name) })
+            {
+                throw CoveyError.volumeIsGone(declared.name, service: user.name)
+            }
             steps.append(try Self.step(declared, existing, stack.name, permissions))
         }
         if permissions.prunes {
@@ -81,7 +53,7 @@ package struct StackPlan: Hashable, Sendable {
         _ declared: StackResource, _ existing: StackResource?, _ stack: String, _ permissions: Permissions
     ) throws(CoveyError) -> StackStep {
         let what = "\(declared.kind.singular) \(declared.name)"
-        try declared.keepingProtection(of: existing).checkSchedule()
+        try declared.keepingSchedule(of: existing).checkSchedule()
         guard let existing else {
             return StackStep(action: .create, resource: declared, there: nil, differences: [])
         }
@@ -94,14 +66,7 @@ package struct StackPlan: Hashable, Sendable {
         if declared.kind == .images {
             return StackStep(action: .keep, resource: declared, there: existing, differences: [])
         }
-        let differences = declared.kind.fields.compactMap { field -> StackStep.Difference? in
-            guard field.isCompared, let wanted = declared.fields[field.name],
-                !field.isFulfilled(wanted, by: existing.fields[field.name])
-            else { return nil }
-            return StackStep.Difference(
-                field: field.name, from: existing.fields[field.name], to: wanted,
-                isFixed: field.isFixed && declared.kind != .services)
-        }
+        let differences = declared.differences(from: existing)
         for difference in differences { try checkGrowth(difference, of: what) }
         let fixed = differences.filter(\.isFixed)
         guard !fixed.isEmpty else {
@@ -110,16 +75,16 @@ package struct StackPlan: Hashable, Sendable {
                 differences: differences)
         }
         guard permissions.replaces, declared.kind == .machines else {
-            let fields = fixed.map { "\($0.field) (\($0.from?.shown ?? "none"), declared \($0.to.shown))" }
+            let fields = fixed.map {
+                "\($0.field) (\($0.from?.shown ?? "none"), declared \($0.to == .unset ? "none" : $0.to.shown))"
+            }
             throw CoveyError(
                 .conflict, "\(what) cannot change its \(fields.joined(separator: ", "))",
                 remedy: declared.kind == .machines
                     ? "use --replace to recreate it from its image; its root disk will be lost"
                     : "remove it first, or give it another name")
         }
-        return StackStep(
-            action: .replace, resource: declared.keepingProtection(of: existing), there: existing,
-            differences: differences)
+        return StackStep(action: .replace, resource: declared, there: existing, differences: differences)
     }
 
     private static func checkGrowth(_ difference: StackStep.Difference, of what: String) throws(CoveyError) {

@@ -43,6 +43,8 @@ extension StackResource {
         }
         self.init(.machines, machine.metadata, fields)
         unsaid = Self.unsaid(spec)
+        let status = machine.status
+        if spec.wanted == .running, status.phase == .failed, status.startedAt == nil { startError = status.lastError }
         show(spec.backups)
     }
 
@@ -54,6 +56,7 @@ extension StackResource {
         fields["minReady"] = .text(service.spec.minReady.text)
         fields["progressDeadline"] = .text(service.spec.progressDeadline.text)
         fields["drainTimeout"] = .text(service.spec.drainTimeout.text)
+        neededVolumes = service.neededVolumes
         show(service.spec.backups)
     }
 

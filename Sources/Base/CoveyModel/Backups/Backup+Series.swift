@@ -14,7 +14,7 @@ extension Backup {
 
     /// The other VMs whose series it continues: it has all volumes of their last backup, or else has their position.
     package func predecessors(among backups: [Backup]) -> Set<MachineID> {
-        let others = backups.filter { $0.tenant == tenant && $0.vmID != vmID }
+        let others = backups.filter { $0.stack == nil && $0.tenant == tenant && $0.vmID != vmID }
         let latest = Dictionary(grouping: others, by: \.vmID).values.compactMap { $0.max { $0.takenAt < $1.takenAt } }
         let continued = latest.filter { last in
             last.volumeIDs.isEmpty
@@ -25,6 +25,7 @@ extension Backup {
 
     /// Whether it is of a VM or service with this name, or of a VM or volume with this id.
     package func matches(_ reference: String) -> Bool {
+        guard isOfMachine else { return false }
         if [vm, "\(vmID)", service].contains(reference) || volumeIDs.contains(where: { "\($0)" == reference }) {
             return true
         }
@@ -46,7 +47,7 @@ extension VirtualMachine {
         guard let scheduledAt = status.backup?.scheduledAt else { return true }
         let volumes = Set(spec.writableVolumes.compactMap(\.volumeID))
         return backups.contains { backup in
-            backup.tenant == metadata.tenant && backup.takenAt >= scheduledAt
+            backup.stack == nil && backup.tenant == metadata.tenant && backup.takenAt >= scheduledAt
                 && (backup.vmID == metadata.id || !volumes.isEmpty && volumes.isSubset(of: backup.volumeIDs))
         }
     }

@@ -1,6 +1,6 @@
 package typealias BackupID = Identifier<Backup>
 
-/// A VM's disks at one instant, in a backup store. The store describes it; the cluster has no record of it.
+/// The disks of a VM or of a stack at one instant, in a backup store. The store describes it; the cluster has no record of it.
 package struct Backup: Hashable, Codable, Sendable {
     package var id: BackupID
     /// The name of the store that lists it.
@@ -24,6 +24,10 @@ package struct Backup: Hashable, Codable, Sendable {
     package var position: String?
     /// Nil in a list.
     package var contents: BackupContents?
+    /// Nil unless it is the backup of a stack, or a part of one. Only a VM's part has ``vm`` and ``vmID``.
+    package var stack: StackBackupPart?
+    /// Nil in a list.
+    package var stackContents: StackContents?
 
     package init(
         id: BackupID, store: String, vm: String, vmID: MachineID, tenant: String, takenAt: Timestamp, size: ByteCount,
@@ -48,6 +52,8 @@ package struct BackupContents: Hashable, Codable, Sendable {
     package var kernel: String
     package var rootDisk: ByteCount
     package var volumes: [BackupVolume]
+    /// The secrets that the VM needs. It has only their names.
+    @EmptyWhenAbsent package var secrets: [String] = []
 
     package init(image: String, kernel: String, rootDisk: ByteCount, volumes: [BackupVolume]) {
         self.image = image

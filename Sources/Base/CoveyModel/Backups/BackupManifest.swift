@@ -1,8 +1,13 @@
-/// Describes a backup's archive, and all that is needed to create its VM on a new host.
+/// The description of a backup in its store.
+package protocol VersionedManifest: Codable, Sendable {
+    /// The newest format that this version reads. A manifest has its own as `version`.
+    static var currentVersion: Int { get }
+}
+
+/// Describes a VM's archive, and all that is needed to create its VM on a new host.
 ///
 /// Whoever controls a store can write it, so a restore checks it like any request.
-package struct BackupManifest: Hashable, Codable, Sendable {
-    /// The newest format that this version reads.
+package struct BackupManifest: VersionedManifest, Hashable {
     package static let currentVersion = 1
 
     package var version = BackupManifest.currentVersion

@@ -1,5 +1,7 @@
-/// Periodic backups of a VM, which its node makes.
+/// Periodic backups of a VM or a stack.
 package struct BackupSchedule: Hashable, Codable, Sendable {
+    private static let retryDelay = Duration.seconds(300)
+
     /// The store's name.
     package var store: String
     package var everyMilliseconds: Int64
@@ -27,6 +29,17 @@ package struct BackupSchedule: Hashable, Codable, Sendable {
     }
 
     package var every: Duration { .milliseconds(everyMilliseconds) }
+
+    /// When the next backup is due.
+    package func next(after status: BackupStatus?, at now: Timestamp) -> Timestamp {
+        // An instant in the future means that the clock was set back.
+        func instant(_ delay: Duration, after last: Timestamp?) -> Timestamp {
+            last.flatMap { $0 <= now ? $0.advanced(by: delay) : nil } ?? now
+        }
+        let regular = instant(every, after: status?.scheduledAt)
+        guard let failedAt = status?.failedAt else { return regular }
+        return max(regular, instant(min(every, Self.retryDelay), after: failedAt))
+    }
 
     /// Whether another one makes and keeps the same backups.
     package func hasSettings(of other: BackupSchedule) -> Bool {

@@ -15,21 +15,25 @@ package struct BackupStatus: Hashable, Codable, Sendable {
     package var failedAt: Timestamp?
 
     package init() {}
+
+    package mutating func noteSuccess(of backup: Backup) {
+        lastBackup = backup.id
+        takenAt = backup.takenAt
+        lastError = nil
+        failedAt = nil
+        if backup.scheduled { scheduledAt = backup.takenAt }
+    }
+
+    package mutating func noteFailure(_ error: CoveyError, at now: Timestamp) {
+        lastError = error
+        failedAt = now
+    }
 }
 
 extension VirtualMachine {
-    private static let backupRetryDelay = Duration.seconds(300)
-
     /// When its schedule wants the next backup; nil without one, and while there is nothing new to back up.
     package func nextBackup(at now: Timestamp) -> Timestamp? {
-        guard let schedule = activeBackupSchedule else { return nil }
-        // An instant in the future means that the clock was set back.
-        func instant(_ delay: Duration, after last: Timestamp?) -> Timestamp {
-            last.flatMap { $0 <= now ? $0.advanced(by: delay) : nil } ?? now
-        }
-        let regular = instant(schedule.every, after: status.backup?.scheduledAt)
-        guard let failedAt = status.backup?.failedAt else { return regular }
-        return max(regular, instant(min(schedule.every, Self.backupRetryDelay), after: failedAt))
+        activeBackupSchedule?.next(after: status.backup, at: now)
     }
 
     /// When it becomes overdue: two intervals after its last scheduled backup. Nil as ``nextBackup(at:)``.

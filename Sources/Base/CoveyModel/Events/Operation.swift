@@ -39,6 +39,7 @@ package enum OperationKind: String, Codable, Sendable, CaseIterable {
     case deleteSnapshot
     case migrateMachine
     case backUpMachine
+    case backUpStack
 }
 
 extension OperationKind {
@@ -66,6 +67,8 @@ package struct OperationSpec: Hashable, Codable, Sendable {
     package var cancelRequested: Bool
     /// The parameters of a backup; nil for other kinds.
     package var backup: BackupRequest?
+    /// The parameters of a stack's backup, which only nodes read; nil for other kinds.
+    package var stackBackup: StackBackupRequest?
 
     /// Makes a spec.
     package init(

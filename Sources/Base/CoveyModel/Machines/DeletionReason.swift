@@ -6,7 +6,7 @@ package enum DeletionReason: String, Sendable, CaseIterable {
     case finished
     /// Its time to live has ended.
     case expired
-    /// Its service has replaced it, or has been scaled down.
+    /// Its service or its stack has replaced it, or its service has been scaled down.
     case replaced
     /// Its creation has failed or was cancelled, so nobody was told that it exists.
     case failedCreation = "failed-creation"

@@ -31,6 +31,8 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case services
     /// Replicas of volumes that no VM replicates, and the backup schedules of services.
     case volumeProtection = "volume-protection"
+    /// The records and backups of stacks, and restoring volumes in the place of others.
+    case stackBackups = "stack-backups"
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

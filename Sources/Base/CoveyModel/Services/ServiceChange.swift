@@ -7,6 +7,14 @@ package struct ServiceSettings: Hashable, Sendable {
 
     package init() {}
 
+    /// All that a service has.
+    package init(of spec: ServiceSpec) {
+        replicas = spec.replicas
+        minReady = spec.minReady
+        progressDeadline = spec.progressDeadline
+        drainTimeout = spec.drainTimeout
+    }
+
     /// Errors: ``ErrorCode/invalid`` for a value out of range.
     package func apply(to spec: inout ServiceSpec) throws(CoveyError) {
         if let replicas {
@@ -38,6 +46,8 @@ package struct ServiceChange: Hashable, Sendable {
     package var settings = ServiceSettings()
     /// Replaces the whole template, before the changes below.
     @Boxed package var template: MachineRequest?
+    /// Changes any options by their stack keys, before the changes below.
+    package var patch = MachinePatch()
     package var image: String?
     /// The whole command, with its entrypoint.
     package var command: [String] = []

@@ -2,6 +2,19 @@ extension ReplicatedService {
     /// The name of one replica's own volume.
     package func volumeName(of mount: VolumeMount, slot: Int) -> String { "\(metadata.name)-\(mount.volume)-\(slot)" }
 
+    /// The names of the volumes that its wanted replicas have to themselves.
+    package var ownVolumes: [String] {
+        spec.current.machine.volumes.filter { $0.volumeID == nil }.flatMap { mount in
+            (0..<spec.replicas).map { volumeName(of: mount, slot: $0 + 1) }
+        }
+    }
+
+    /// The volumes that must have their data for its wanted replicas to start.
+    package var neededVolumes: [String] {
+        let named = spec.current.machine.volumes.filter { $0.volumeID != nil }.map(\.volume)
+        return spec.replicas == 0 ? [] : named + ownVolumes.filter(status.volumes.contains)
+    }
+
     /// A new replica of the current version. Its own volumes have no ids yet.
     package func replica(_ id: MachineID, slot: Int) -> VirtualMachine {
         let name = metadata.name

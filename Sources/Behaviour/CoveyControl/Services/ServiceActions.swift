@@ -22,6 +22,8 @@ struct ServiceActions {
         case .makeRoom(let id, let slot):
             let old = state.replicas.filter { $0.metadata.id == id }
             let successor = try await repositories.serviceReplicas.plan(service, slot: slot)
+            let missing = try await repositories.missingParts(of: successor.spec, in: service.metadata.tenant)
+            if let error = CoveyError(listing: missing) { throw error }
             try await repositories.tenants.checkRoom(
                 for: [successor.spec], replacing: old.map(\.spec), in: Tenant(service.metadata.tenant))
             _ = try await place(successor, freeing: old)

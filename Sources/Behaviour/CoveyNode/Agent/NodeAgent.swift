@@ -62,8 +62,7 @@ package final class NodeAgent: Sendable {
             node, records: repositories.snapshots, operations: repositories.operations, machines: services.machines,
             files: services.snapshotFiles, recorder: services.recorder)
         pools = PoolController(node, repositories: repositories, memoryLeft: host.memoryLeft)
-        backups = BackupController(
-            node, repositories: repositories, writer: BackupWriter(services), progress: progress)
+        backups = BackupController(services, progress: progress)
         backupReader = BackupReader(services)
         let recovery = DataRecovery(
             inventory: services.inventory, disks: host.disks, layers: services.layers,
@@ -372,7 +371,7 @@ package final class NodeAgent: Sendable {
             for operation in early.take(id) where !worker.vm.post(operation) { early.keep(operation) }
         case .createVolume, .resizeVolume, .deleteVolume: volumes.deliver(operation)
         case .deleteSnapshot: snapshots.deliver(operation)
-        case .backUpMachine: backups.deliver(operation)
+        case .backUpMachine, .backUpStack: backups.deliver(operation)
         case .buildImage, .deleteImage, .importKernel, .deleteKernel:
             await artifacts.deliver(operation)
         }
@@ -390,7 +389,7 @@ package final class NodeAgent: Sendable {
             .migrateMachine:
             true
         case .buildImage, .deleteImage, .importKernel, .deleteKernel, .createVolume, .resizeVolume, .deleteVolume,
-            .deleteSnapshot, .backUpMachine:
+            .deleteSnapshot, .backUpMachine, .backUpStack:
             false
         }
     }

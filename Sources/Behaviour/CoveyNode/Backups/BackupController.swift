@@ -16,13 +16,15 @@ final class BackupController: Sendable {
     private let progress: ProgressBoard
     private let loop: ControllerLoop<Operation>
     private let turns = Turns<String>()
+    private let stacks: StackBackupController
     /// By the operation's target id.
     private let running = Mutex<[String: Work]>([:])
 
-    init(_ node: NodeContext, repositories: Repositories, writer: BackupWriter, progress: ProgressBoard) {
-        self.node = node
-        self.repositories = repositories
-        self.writer = writer
+    init(_ services: NodeServices, progress: ProgressBoard) {
+        node = services.node
+        repositories = services.host.repositories
+        writer = BackupWriter(services)
+        stacks = StackBackupController(services, writer: writer, uploads: turns)
         self.progress = progress
         scheduler = BackupScheduler(node, repositories: repositories)
         audit = BackupAudit(node, repositories: repositories, writer: writer, scheduler: scheduler)
@@ -33,6 +35,7 @@ final class BackupController: Sendable {
     func run() async throws {
         async let scheduling: Void = scheduler.run()
         async let auditing: Void = audit.run()
+        async let ofStacks: Void = stacks.run()
         try await loop.run { id in
             if let operation = try await ifFound({ try await self.repositories.operations.get(id) }) {
                 try await self.reconcile(operation)
@@ -41,6 +44,7 @@ final class BackupController: Sendable {
         }
         try await scheduling
         try await auditing
+        try await ofStacks
     }
 
     /// Is told of each change of a VM on this node.
@@ -51,12 +55,13 @@ final class BackupController: Sendable {
 
     /// Handles a new or cancelled operation.
     func deliver(_ operation: Operation) {
+        guard operation.spec.kind == .backUpMachine else { return stacks.deliver(operation) }
         if operation.spec.cancelRequested { running.withLock { $0[operation.spec.targetID] }?.cancel() }
         loop.enqueue(operation.metadata.id)
     }
 
     /// Whether a backup is waiting or being made, by its id.
-    func isBusy(_ id: String) -> Bool { running.withLock { $0[id] != nil } }
+    func isBusy(_ id: String) -> Bool { running.withLock { $0[id] != nil } || stacks.isBusy(id) }
 
     private func reconcile(_ operation: Operation) async throws {
         guard !operation.status.state.isFinal, operation.spec.node == node.id, let request = operation.spec.backup
@@ -125,12 +130,8 @@ final class BackupController: Sendable {
             guard store?.spec.location == written.location else { return try await finish(operation, .succeeded, nil) }
             try await repositories.backupRequests.record(for: backup.vmID) { stored in
                 var status = stored ?? BackupStatus()
-                status.lastBackup = backup.id
-                status.takenAt = backup.takenAt
-                status.lastError = nil
-                status.failedAt = nil
+                status.noteSuccess(of: backup)
                 if backup.scheduled {
-                    status.scheduledAt = backup.takenAt
                     status.afterRun = machine.status.phase.holdsNothing ? machine.status.runGeneration : nil
                     status.generation = machine.metadata.generation
                 }
@@ -153,8 +154,7 @@ final class BackupController: Sendable {
         if !isCancelled || request.scheduled {
             try await repositories.backupRequests.record(for: request.machine) { [now = node.clock.now()] stored in
                 var status = stored ?? BackupStatus()
-                status.lastError = failure
-                status.failedAt = now
+                status.noteFailure(failure, at: now)
                 stored = status
             }
         }
@@ -173,13 +173,6 @@ final class BackupController: Sendable {
     }
 
     private func finish(_ operation: Operation, _ state: OperationState, _ error: CoveyError?) async throws {
-        do {
-            try await repositories.operations.updateStatus(operation.metadata.id) { status in
-                status.state = state
-                status.error = error
-            }
-        } catch let error as CoveyError where error.code == .conflict || error.code == .notFound {
-            // A restore of the store or the removal of this node has ended it.
-        }
+        try await repositories.operations.finish(operation.metadata.id, state, error)
     }
 }

@@ -17,19 +17,20 @@ package struct BackupReader: Sendable {
     package func engine() throws(CoveyError) -> any BackupEngine { try services.host.backupEngine() }
 
     /// - Parameters:
-    ///   - disks: The upload that gets the root disk. The volumes are put beside it.
+    ///   - disks: The upload that gets the root disk or the image. The volumes are put beside it.
     ///   - kernel: The upload that gets the kernel and its modules; nil skips them.
     ///   - progress: Gets the bytes that were read.
     package func download(
-        _ stored: StoredBackup, _ contents: BackupContents, from access: BackupAccess, disks: String, kernel: String?,
+        _ stored: StoredBackup, _ selection: BackupSelection, from access: BackupAccess, disks: String, kernel: String?,
         progress: @escaping @Sendable (Int64) -> Void
     ) async throws {
-        func exactly(_ size: ByteCount, at path: String) -> BackupArchive.Wanted {
-            BackupArchive.Wanted(path: path, sizes: size.bytes...size.bytes)
+        var wanted: [String: BackupArchive.Wanted] = [:]
+        if let sizes = selection.root {
+            wanted[BackupArchive.root] = BackupArchive.Wanted(path: services.spool.path(disks), sizes: sizes)
         }
-        var wanted = [BackupArchive.root: exactly(contents.rootDisk, at: services.spool.path(disks))]
-        for (index, volume) in contents.volumes.enumerated() {
-            wanted[BackupArchive.volume(index)] = exactly(volume.size, at: path(ofVolume: index, in: disks))
+        for (index, sizes) in selection.volumes {
+            wanted[BackupArchive.volume(index)] = BackupArchive.Wanted(
+                path: path(ofVolume: index, in: disks), sizes: sizes)
         }
         if let path = kernel.map(services.spool.path) {
             wanted[BackupArchive.kernel] = BackupArchive.Wanted(path: path, sizes: 0...Self.largestKernelFile)
@@ -38,7 +39,7 @@ package struct BackupReader: Sendable {
         }
         let directory = services.spool.directory(disks)
         let free = try await node.pool.run { try freeSpace(in: directory) }
-        guard free > stored.backup.size else {
+        guard wanted.isEmpty || free > stored.backup.size else {
             throw CoveyError(
                 .exhausted,
                 "the backup needs \(stored.backup.size.rounded), but this node has only \(free.rounded) free",
@@ -72,6 +73,34 @@ package struct BackupReader: Sendable {
             try await node.gate.discard(.volume(metadata.id, nil), because: .incomplete)
             throw error
         }
+    }
+
+    /// Makes a downloaded root disk that of a VM of this node that has never run. Idempotent.
+    ///
+    /// - Parameter original: The VM that had the disk.
+    package func installRootDisk(in disks: String, of id: MachineID, original: MachineID) async throws {
+        let writer = services.machines.writer(id)
+        let known = try await writer.load()
+        guard let imageID = known.spec.imageID else { throw CoveyError(.internalError, "the VM has no image id") }
+        try await services.artifacts.wait(for: .image(imageID))
+        let image = try await services.host.images.image(imageID)
+        let name = known.metadata.name
+        try await node.leases.withRoot(of: id, named: name, for: .recovery) {
+            let machine = try await writer.load()
+            guard !machine.hasOwnDisk, machine.spec.wanted == .stopped else {
+                throw CoveyError(
+                    .conflict, "vm \(name) was started before its disk was restored",
+                    remedy: "remove it with covey rm -f \(name), and repeat the restore")
+            }
+            try await node.pool.run { [folder = node.layout.folder(id)] in
+                try makeFolder(folder)
+                try syncFolder(parentFolder(folder))
+            }
+            try await services.host.disks.replace(
+                at: node.layout.disk(id), byRawFile: services.spool.path(disks), over: image)
+            try await writer.updateStatus { $0.copiedFrom = original }
+        }
+        services.recorder.note(all: [.vm])
     }
 
     private func path(ofVolume index: Int, in disks: String) -> String {

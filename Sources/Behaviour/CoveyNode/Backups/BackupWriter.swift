@@ -28,26 +28,50 @@ struct BackupWriter: Sendable {
         _ id: BackupID, _ request: BackupRequest, in tenant: Tenant,
         progress: @escaping @Sendable (OperationStage) -> Void
     ) async throws -> Written {
-        let engine = try host.backupEngine()
         let access = try await access(to: request.store, in: tenant)
         let report = { @Sendable (stage: String, done: Int64, total: Int64) in
             progress(OperationStage(name: stage, state: .running, done: done, total: total, unit: "bytes"))
         }
         return try await copies.withCopies(of: request.machine, .all, progress: { report("copy", $0, $1) }) { disks in
             try node.faults.reach("backup.copied")
-            let (manifest, archive) = try await describe(disks)
-            let metadata = disks.machine.metadata
-            let size = archive.size
-            var backup = Backup(
-                id: id, store: request.store, vm: metadata.name, vmID: metadata.id, tenant: metadata.tenant,
-                takenAt: disks.takenAt, size: size, scheduled: request.scheduled)
-            backup.join(seriesOf: disks.machine, in: access.store.metadata.id)
             progress(OperationStage(name: "copy", state: .done))
-            try await engine.write(backup, manifest, to: access) { pipe in
-                try archive.write(to: pipe) { report("upload", $0, size.bytes) }
+            let backup = try await upload(disks, as: id, scheduled: request.scheduled, to: access) {
+                report("upload", $0, $1)
             }
             return Written(backup: backup, machine: disks.machine, location: access.store.spec.location)
         }
+    }
+
+    /// Stores a VM's copied disks, and then its manifest.
+    @discardableResult
+    func upload(
+        _ disks: CopiedDisks, as id: BackupID, scheduled: Bool = false, stack: StackBackupPart? = nil,
+        to access: BackupAccess, progress: @escaping DiskCopies.Progress = { _, _ in }
+    ) async throws -> Backup {
+        let engine = try host.backupEngine()
+        let (manifest, archive) = try await describe(disks)
+        let metadata = disks.machine.metadata
+        let size = archive.size
+        var backup = Backup(
+            id: id, store: access.store.metadata.name, vm: metadata.name, vmID: metadata.id, tenant: metadata.tenant,
+            takenAt: disks.takenAt, size: size, scheduled: scheduled)
+        backup.join(seriesOf: disks.machine, in: access.store.metadata.id)
+        backup.stack = stack
+        try await engine.write(backup, to: access) { try archive.write(to: $0) { progress($0, size.bytes) } }
+        try await engine.write(backup, to: access, manifest: manifest)
+        return backup
+    }
+
+    /// Stores files that belong to no VM as a part of a stack's backup.
+    func upload(
+        _ files: [(name: String, path: String)], as id: BackupID, of stack: StackBackupPart, takenAt: Timestamp,
+        to access: BackupAccess
+    ) async throws {
+        let archive = try await node.pool.run { try BackupArchive(files) }
+        let backup = Backup(
+            id: id, stack.with(.data), store: access.store.metadata.name, tenant: access.store.metadata.tenant,
+            takenAt: takenAt, size: archive.size)
+        try await host.backupEngine().write(backup, to: access) { try archive.write(to: $0) { _ in } }
     }
 
     /// Deletes the scheduled backups of the VM and its predecessors beyond its retention count, and what its
@@ -55,7 +79,7 @@ struct BackupWriter: Sendable {
     func expire(after newest: Backup) async throws {
         let engine = try host.backupEngine()
         let access = try await access(to: newest.store, in: Tenant(newest.tenant))
-        let stored = try await engine.list(access).backups
+        let stored = try await engine.list(access).backups.filter { $0.backup.stack == nil }
         let complete = stored.filter(\.isComplete).map(\.backup)
         var predecessors: Set<MachineID> = []
         // One that still exists has its own count, and a root disk that no other backup has.
@@ -84,7 +108,7 @@ struct BackupWriter: Sendable {
         return listing.gap == nil ? listing.backups.filter(\.isComplete).map(\.backup) : nil
     }
 
-    private func access(to store: String, in tenant: Tenant) async throws -> BackupAccess {
+    func access(to store: String, in tenant: Tenant) async throws -> BackupAccess {
         try await repositories.backupStores.access(to: repositories.backupStores.single(store, in: tenant))
     }
 

@@ -23,6 +23,18 @@ struct CopiedDisks: Sendable {
     var volumes: [VolumeID: String]
 }
 
+/// A running VM that is leased for a copy of its disks.
+struct RunningGuest: Sendable {
+    let machine: VirtualMachine
+    let run: ActiveRun
+    let lease: DiskLeases.Lease
+
+    /// The volumes that its VMM has open for writing.
+    var writtenVolumes: [VolumeID] {
+        machine.spec.volumes.filter { !$0.readOnly }.compactMap(\.volumeID).filter(machine.status.volumes.contains)
+    }
+}
+
 /// Copies the disks of a VM as they are at one instant. A running guest is flushed, and is paused only if its VMM
 /// cannot copy.
 final class DiskCopies: Sendable {
@@ -36,15 +48,15 @@ final class DiskCopies: Sendable {
     }
 
     /// How long a copy waits for a VM that is starting, stopping, being saved or moving.
-    private static let patience = Duration.seconds(600)
+    static let patience = Duration.seconds(600)
     private static let flushLimit = Duration.seconds(60)
     private static let pollInterval = Duration.milliseconds(250)
 
-    private let node: NodeContext
-    private let machines: NodeMachines
-    private let idle: IdleDisks
+    let node: NodeContext
+    let machines: NodeMachines
+    let idle: IdleDisks
+    let turns = Turns<MachineID>()
     private let workers = CallbackSlot<@Sendable (MachineID) -> MachineContext?>()
-    private let turns = Turns<MachineID>()
 
     init(_ node: NodeContext, machines: NodeMachines, idle: IdleDisks) {
         self.node = node
@@ -62,7 +74,7 @@ final class DiskCopies: Sendable {
         of id: MachineID, _ selection: DiskSelection, progress: @escaping Progress,
         _ body: (CopiedDisks) async throws -> T
     ) async throws -> T {
-        let directory = "\(node.layout.diskCopies)/\(id).\(UInt64.random(in: .min ... .max))"
+        let directory = newDirectory(for: id)
         let result: T
         do {
             let copies = try await turns.run(id) { try await copy(id, selection, to: directory, progress) }
@@ -73,6 +85,11 @@ final class DiskCopies: Sendable {
         }
         try await remove(directory)
         return result
+    }
+
+    /// Its name tells the next daemon whose VMM may still be copying.
+    func newDirectory(for id: MachineID) -> String {
+        "\(node.layout.diskCopies)/\(id).\(UInt64.random(in: .min ... .max))"
     }
 
     /// Leases the disks whose copies the last daemon left. It must precede all workers.
@@ -129,27 +146,48 @@ final class DiskCopies: Sendable {
                 ? try await idle.copy(id, selection, to: directory, progress)
                 : try await copyRunning(id, selection, to: directory, progress)
             if let copies { return copies }
-            guard node.clock.uptime() < deadline else {
-                let name = machine.metadata.name
-                throw CoveyError(
-                    .deadline, "vm \(name) was busy for \(Self.patience.text), so its disks were not copied",
-                    remedy: "see what it is doing: covey vm explain \(name)", resource: ResourceReference("vm", name))
-            }
-            try await node.clock.sleep(Self.pollInterval)
+            try await wait(for: machine, until: deadline)
         }
+    }
+
+    /// Pauses before the next attempt on a busy VM. Errors: ``ErrorCode/deadline``.
+    func wait(for machine: VirtualMachine, until deadline: Duration) async throws {
+        guard node.clock.uptime() < deadline else {
+            let name = machine.metadata.name
+            throw CoveyError(
+                .deadline, "vm \(name) was busy for \(Self.patience.text), so its disks were not copied",
+                remedy: "see what it is doing: covey vm explain \(name)", resource: ResourceReference("vm", name))
+        }
+        try await node.clock.sleep(Self.pollInterval)
     }
 
     /// Nil while the VM is busy.
     private func copyRunning(
         _ id: MachineID, _ selection: DiskSelection, to directory: String, _ progress: @escaping Progress
     ) async throws -> CopiedDisks? {
+        guard let guest = try await claim(id) else { return nil }
+        defer { guest.lease.release() }
+        var copies = CopiedDisks(of: guest.machine, selection, in: directory, at: node.clock.now())
+        let written = copies.volumes.filter { guest.writtenVolumes.contains($0.key) }
+        let disks = try await plan(root: copies.root, volumes: written)
+        // A write of the guest fails if the old content of its block cannot be saved first.
+        try await idle.requireRoom(for: copies, in: directory)
+        guard try await idle.copy(copies.volumes.filter { written[$0.key] == nil }, progress: { _, _ in }) else {
+            return nil
+        }
+        await flush(guest)
+        copies.takenAt = node.clock.now()
+        if !disks.isEmpty { try await copy([(guest, disks)], pause: nil, progress) }
+        return copies
+    }
+
+    /// Leases a running VM for a copy. Nil while it is busy.
+    func claim(_ id: MachineID) async throws -> RunningGuest? {
         // A lease on a VM that is known to be busy could hold up what it is doing.
         guard try await machines.get(id).allowsLiveCopy else { return nil }
         guard let lease = try? node.leases.acquire([.root(id)], for: .liveCopy) else { return nil }
-        defer { lease.release() }
         let machine = try await machines.writer(id).load()
-        guard machine.allowsLiveCopy, let run = workers.callback?(id)?.run,
-            run.generation == machine.status.runGeneration,
+        guard machine.allowsLiveCopy, let run = run(of: id), run.generation == machine.status.runGeneration,
             !run.state.isSaving, !run.state.isGoingDown
         else { return nil }
         let name = machine.metadata.name
@@ -158,53 +196,61 @@ final class DiskCopies: Sendable {
                 .unsupported, "the \(run.vmm.handle.driver.rawValue) driver cannot copy the disks of a running VM",
                 remedy: "stop it first: covey vm stop \(name)", resource: ResourceReference("vm", name))
         }
-        var copies = CopiedDisks(of: machine, selection, in: directory, at: node.clock.now())
-        let written = machine.spec.volumes.filter { !$0.readOnly }.compactMap(\.volumeID).filter(
-            machine.status.volumes.contains)
-        let others = copies.volumes.filter { !written.contains($0.key) }
-        var disks = copies.root.map { [DiskCopy(serial: DiskPlan.rootSerial, to: $0)] } ?? []
-        for (volume, path) in copies.volumes where written.contains(volume) {
+        return RunningGuest(machine: machine, run: run, lease: lease)
+    }
+
+    func run(of id: MachineID) -> ActiveRun? { workers.callback?(id)?.run }
+
+    /// What a VMM is to copy, given the paths of the copies.
+    func plan(root: String?, volumes: [VolumeID: String]) async throws -> [DiskCopy] {
+        var disks = root.map { [DiskCopy(serial: DiskPlan.rootSerial, to: $0)] } ?? []
+        for (volume, path) in volumes {
             disks.append(DiskCopy(serial: volume.serial, rawFile: try await idle.volumes.volume(volume).path, to: path))
         }
-        // A write of the guest fails if the old content of its block cannot be saved first.
-        try await idle.requireRoom(for: copies, in: directory)
-        guard try await idle.copy(others, progress: { _, _ in }) else { return nil }
-        if !run.state.isPaused { await flush(run, of: name) }
-        copies.takenAt = node.clock.now()
+        return disks
+    }
+
+    /// Has one VMM copy the disks of the guests that it runs.
+    func copy(_ work: [(guest: RunningGuest, disks: [DiskCopy])], pause: CopyPause?, _ progress: @escaping Progress)
+        async throws
+    {
+        guard let (guest, disks) = work.first else { return }
+        let name = guest.machine.metadata.name
         do {
-            if !disks.isEmpty { try await copy(disks, of: machine, in: run.vmm, under: lease, progress) }
+            if let kernel = guest.run.member?.kernel {
+                let members = work.compactMap { guest, disks in guest.run.member.map { ($0.member, disks) } }
+                try await kernel.copy(members, pause: pause, progress: progress)
+            } else if work.count > 1 {
+                throw CoveyError(.conflict, "it has left its shared kernel")
+            } else if let vmm = guest.run.vmm as? any BackupVMM {
+                try await vmm.copy(disks, pause: pause, progress: progress)
+            } else if let vmm = guest.run.vmm as? any HoldingVMM {
+                try await HeldDisks(idle: idle).copy(
+                    disks, of: guest.machine, in: vmm, pause: pause, progress: progress
+                ) {
+                    guest.lease.release()
+                }
+            }
         } catch let error where !Task.isCancelled {
-            if try await node.pool.run({ try freeSpace(in: directory) }) < .mebibytes(64) {
+            if try await node.pool.run({ [node] in try freeSpace(in: node.layout.diskCopies) }) < .mebibytes(64) {
                 throw CoveyError.diskFull("the disks of vm \(name) cannot be copied")
             }
             throw CoveyError(
                 .failure, "the disks of vm \(name) cannot be copied", remedy: "check that it still runs, and try again",
                 resource: ResourceReference("vm", name), cause: error)
         }
-        return copies
-    }
-
-    private func copy(
-        _ disks: [DiskCopy], of machine: VirtualMachine, in vmm: any RunningVMM, under lease: DiskLeases.Lease,
-        _ progress: @escaping Progress
-    ) async throws {
-        if let vmm = vmm as? any BackupVMM {
-            try await vmm.copy(disks, progress: progress)
-        } else if let vmm = vmm as? any HoldingVMM {
-            try await HeldDisks(idle: idle).copy(disks, of: machine, in: vmm, progress: progress) {
-                lease.release()
-            }
-        }
     }
 
     /// A guest that does not respond is copied as it is, like after a power cut, which keeps all that it has synced.
-    private func flush(_ run: ActiveRun, of name: String) async {
-        do { try await run.session?.flushIfSupported(within: Self.flushLimit) } catch {
+    func flush(_ guest: RunningGuest) async {
+        let name = guest.machine.metadata.name
+        guard !guest.run.state.isPaused else { return }
+        do { try await guest.run.session?.flushIfSupported(within: Self.flushLimit) } catch {
             node.logger.warning("cannot flush a guest before a copy", metadata: ["vm": "\(name)", "error": "\(error)"])
         }
     }
 
-    private func remove(_ directory: String) async throws {
+    func remove(_ directory: String) async throws {
         // The copy of a held guest's root disk may have a device.
         try await idle.disks.release(at: "\(directory)/root")
         try await node.pool.run { @Sendable () throws in try removeTree(directory) }

@@ -7,14 +7,17 @@ internal import CoveyVMM
 struct HeldDisks: Sendable {
     let idle: IdleDisks
 
-    /// - Parameter released: Called when the guest runs again, and the rest needs neither it nor its disks.
+    /// - Parameters:
+    ///   - pause: Runs at the beginning of the hold.
+    ///   - released: Called when the guest runs again, and the rest needs neither it nor its disks.
     func copy(
-        _ copies: [DiskCopy], of machine: VirtualMachine, in vmm: any HoldingVMM,
+        _ copies: [DiskCopy], of machine: VirtualMachine, in vmm: any HoldingVMM, pause: CopyPause?,
         progress: @escaping DiskCopies.Progress, released: () -> Void
     ) async throws {
         let pool = idle.node.pool
         let image = try await idle.image(of: machine)
         try await vmm.whileHeld {
+            try await pause?.whileStopped()
             for copy in copies {
                 if let source = copy.rawFile {
                     let size = try await pool.run { try FileFacts(source).size }
@@ -26,6 +29,7 @@ struct HeldDisks: Sendable {
                 }
             }
         }
+        await pause?.ended()
         released()
         for copy in copies where copy.rawFile == nil {
             try await idle.flatten(copy.path, of: machine, to: copy.path)

@@ -17,23 +17,29 @@ struct IdleDisks: Sendable {
     func copy(
         _ id: MachineID, _ selection: DiskSelection, to directory: String, _ progress: @escaping DiskCopies.Progress
     ) async throws -> CopiedDisks? {
-        guard let lease = try? node.leases.acquire([.root(id)], for: .idleCopy) else { return nil }
+        guard let (machine, lease) = try await claim(id) else { return nil }
         defer { lease.release() }
-        let machine = try await machines.writer(id).load()
-        guard machine.status.phase.holdsNothing, machine.hasOwnDisk, machine.allows(.idleCopy) else { return nil }
         let copies = CopiedDisks(of: machine, selection, in: directory, at: node.clock.now())
         try await requireRoom(for: copies, in: directory)
-        guard try await copy(copies.volumes, heldBack: id, progress: progress) else { return nil }
+        guard try await copy(copies.volumes, heldBack: [id], progress: progress) else { return nil }
         if let path = copies.root { try await flatten(node.layout.disk(id), of: machine, to: path) }
         // A deletion that began meanwhile may have taken files away.
         try await machines.get(id).checkBackup()
         return copies
     }
 
+    /// Leases the root disk of a VM without a run. Nil while something else uses it.
+    func claim(_ id: MachineID) async throws -> (machine: VirtualMachine, lease: DiskLeases.Lease)? {
+        guard let lease = try? node.leases.acquire([.root(id)], for: .idleCopy) else { return nil }
+        let machine = try await machines.writer(id).load()
+        guard machine.status.phase.holdsNothing, machine.hasOwnDisk, machine.allows(.idleCopy) else { return nil }
+        return (machine, lease)
+    }
+
     /// Copies volumes to their paths. Returns false while `covey cp` has one. Errors: ``ErrorCode/conflict`` if a VM does.
     ///
-    /// - Parameter heldBack: A VM whose start waits for a lease, and so writes nothing whatever its phase.
-    func copy(_ paths: [VolumeID: String], heldBack: MachineID? = nil, progress: @escaping DiskCopies.Progress)
+    /// - Parameter heldBack: VMs whose start waits for a lease, and that so write nothing whatever their phase.
+    func copy(_ paths: [VolumeID: String], heldBack: Set<MachineID> = [], progress: @escaping DiskCopies.Progress)
         async throws -> Bool
     {
         guard let lease = try? node.leases.acquire(paths.keys.map { .volume($0) }, for: .idleCopy) else { return false }
@@ -56,28 +62,38 @@ struct IdleDisks: Sendable {
 
     /// Errors: ``ErrorCode/exhausted`` if the copies would leave running VMs too little; ``ErrorCode/conflict``.
     func requireRoom(for copies: CopiedDisks, in directory: String) async throws {
+        try await requireRoom(for: [copies], and: [], in: directory)
+    }
+
+    /// The same for several VMs and further volumes.
+    func requireRoom(for all: [CopiedDisks], and further: [VolumeID], in directory: String) async throws {
         var files: [String] = []
-        for id in copies.volumes.keys {
+        for id in Set(all.flatMap(\.volumes.keys) + further) {
             let volume = try await records.get(id)
             guard volume.status.node ?? node.id == node.id else {
+                let user = all.first { $0.volumes[id] != nil }.map { " than vm \($0.machine.metadata.name)" }
                 throw CoveyError(
-                    .conflict,
-                    "volume \(volume.metadata.name) is on another node than vm \(copies.machine.metadata.name)",
+                    .conflict, "volume \(volume.metadata.name) is on another node\(user ?? "")",
                     resource: ResourceReference("volume", volume.metadata.name))
             }
             files.append(try await volumes.volume(id).path)
         }
-        if copies.root != nil { files.append(try await image(of: copies.machine).path) }
-        try await node.pool.run { [files, own = node.layout.folder(copies.machine.metadata.id)] in
-            let names = copies.root == nil || !fileExists(own) ? [] : try listFolder(own)
-            let all = files + names.filter { $0.hasPrefix("root") }.map { "\(own)/\($0)" }
-            try CoveySystem.requireRoom(forCopyOf: all, in: directory, "copying the disks of a VM")
+        var folders: [String] = []
+        for copies in all where copies.root != nil {
+            files.append(try await image(of: copies.machine).path)
+            folders.append(node.layout.folder(copies.machine.metadata.id))
+        }
+        try await node.pool.run { [files, folders] in
+            let roots = try folders.filter(fileExists).flatMap { folder in
+                try listFolder(folder).filter { $0.hasPrefix("root") }.map { "\(folder)/\($0)" }
+            }
+            try CoveySystem.requireRoom(forCopyOf: files + roots, in: directory, "copying the disks of a VM")
         }
     }
 
-    private func checkUnwritten(_ id: VolumeID, except machine: MachineID?) async throws {
+    private func checkUnwritten(_ id: VolumeID, except heldBack: Set<MachineID>) async throws {
         let volume = try await records.get(id)
-        for user in volume.spec.attachments where !user.readOnly && user.machine != machine {
+        for user in volume.spec.attachments where !user.readOnly && !heldBack.contains(user.machine) {
             guard let status = try await ifFound({ try await machines.get(user.machine).status }),
                 !status.phase.holdsNothing, status.mayUse(id)
             else { continue }

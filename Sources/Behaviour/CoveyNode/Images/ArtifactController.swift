@@ -104,7 +104,8 @@ final class ArtifactController: Sendable {
                 return (status.state, status.lastError)
             case .createMachine, .startMachine, .stopMachine, .killMachine, .restartMachine, .deleteMachine,
                 .cloneMachine, .createVolume, .resizeVolume, .deleteVolume, .pauseMachine, .resumeMachine,
-                .suspendMachine, .forkMachine, .snapshotMachine, .deleteSnapshot, .migrateMachine, .backUpMachine:
+                .suspendMachine, .forkMachine, .snapshotMachine, .deleteSnapshot, .migrateMachine, .backUpMachine,
+                .backUpStack:
                 return (.pending, nil)
             }
         } catch let error as CoveyError where error.code == .notFound {

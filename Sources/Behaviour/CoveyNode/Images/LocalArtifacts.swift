@@ -89,6 +89,17 @@ final class LocalArtifacts: Sendable {
         }
     }
 
+    /// The same, and waits until it is here. Errors: also ``ErrorCode/deadline``.
+    func wait(for artifact: ArtifactID) async throws {
+        let deadline = node.clock.uptime() + .seconds(3600)
+        while try await !obtain(artifact) {
+            guard node.clock.uptime() < deadline else {
+                throw CoveyError(.deadline, "an image or a kernel has not arrived from another node within an hour")
+            }
+            try await node.clock.sleep(.milliseconds(250))
+        }
+    }
+
     /// Whether this node looks after an image. One that nobody looks after is taken, where its content is here or still to
     /// come.
     func isMine(_ image: Image) async throws -> Bool {

@@ -63,24 +63,9 @@ final class MemberVMM: PausableVMM, BackupVMM, MeasuredVMM {
 
     func detach() { watch.cancel() }
 
-    func copy(_ disks: [DiskCopy], progress: @escaping @Sendable (Int64, Int64) -> Void) async throws {
-        let stopped = CoveyError(.unavailable, "the VM stopped, or left its shared kernel")
-        guard kernel.reserve() else { throw stopped }
-        let own = disks.map {
-            DiskCopy(
-                serial: $0.serial == DiskPlan.rootSerial ? member.rootSerial : $0.serial, rawFile: $0.rawFile,
-                to: $0.path)
-        }
-        try await UndoList.undoingOnFailure { undo in
-            undo.add { [kernel] in await kernel.release() }
-            try await kernel.copies.run(0) {
-                kernel.copier.withLock { $0 = member.name }
-                defer { kernel.copier.withLock { $0 = nil } }
-                try await kernel.vmm().copy(own, progress: progress)
-                guard kernel.copier.withLock({ $0 }) != nil else { throw stopped }
-            }
-        }
-        await kernel.release()
+    func copy(_ disks: [DiskCopy], pause: CopyPause?, progress: @escaping @Sendable (Int64, Int64) -> Void) async throws
+    {
+        try await kernel.copy([(member, disks)], pause: pause, progress: progress)
     }
 
     func abortCopy() async throws { try await kernel.copies.run(0) { try await kernel.vmm().abortCopy() } }

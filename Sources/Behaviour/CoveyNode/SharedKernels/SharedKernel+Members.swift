@@ -104,8 +104,8 @@ extension SharedKernel {
             if record.isOpen {
                 try await kill(member)
                 try await orKillVMM { [self] in
-                    if copier.withLock({ $0 }) == member.name {
-                        copier.withLock { $0 = nil }
+                    if copiers.withLock({ $0.contains(member.name) }) {
+                        copiers.withLock { $0 = [] }
                         try await vmm().abortCopy()
                     }
                     try await remove(record.devices.filter { $0.users == [member.name] && $0.server == nil })

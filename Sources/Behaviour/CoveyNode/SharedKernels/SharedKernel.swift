@@ -26,9 +26,9 @@ final class SharedKernel: Sendable {
     let supervisor: any ProcessSupervisor
     /// Changes are made one at a time: a scan would find a device that the guest has just let go of.
     let changes = Turns<Int>()
-    /// The VMM makes one copy at a time, for the member that is named.
+    /// The VMM makes one copy at a time, for the members that are named.
     let copies = Turns<Int>()
-    let copier = Mutex<String?>(nil)
+    let copiers = Mutex<Set<String>>([])
     private let driver: any KernelSharingVMMDriver
     private let wake: @Sendable (MachineID) -> Void
     private let connecting = Turns<Int>()

@@ -48,14 +48,15 @@ struct DeletionGate: Sendable {
         case installed = "its data is in its place"
         case evicted = "its time in the trash is over"
         case expired = "its time to live or its retention ended"
-        case replaced = "its service replaced it, or was scaled down"
+        case replaced = "it was replaced, or its service was scaled down"
+        case restoredOver = "a backup was restored in its place"
         case moved = "it moved to another node"
         case obsoleteReplica = "a replica that nothing needs"
 
         /// Whether Covey has concluded that the data is no longer wanted.
         var leavesTrash: Bool {
             switch self {
-            case .expired, .replaced, .moved, .obsoleteReplica: true
+            case .expired, .replaced, .restoredOver, .moved, .obsoleteReplica: true
             case .requested, .temporary, .incomplete, .unused, .installed, .evicted: false
             }
         }

@@ -250,7 +250,9 @@ final class VolumeController: Sendable {
 
     private func remove(_ volume: Volume) async throws {
         let id = volume.metadata.id
-        try await node.gate.discard(.volume(id, nil), because: volume.spec.deleting ? .requested : .incomplete)
+        let isReplaced = volume.metadata.labels[RestoredLabel.replaced] != nil
+        let reason: DeletionGate.Reason = isReplaced ? .restoredOver : volume.spec.deleting ? .requested : .incomplete
+        try await node.gate.discard(.volume(id, nil), because: reason)
         try await discardUpload(of: volume)
         try node.faults.reach("volume.removed")
         try await records.remove(id)

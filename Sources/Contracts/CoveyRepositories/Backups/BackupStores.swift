@@ -119,6 +119,12 @@ package struct BackupStores: ResourceRepository {
                 remedy: "remove it first: covey backup schedule \(user) --off",
                 resource: ResourceReference("backup store", name))
         }
+        if let user = try await Stacks(core: core).list(tenant).items.first(where: { $0.spec.backups?.store == name }) {
+            throw CoveyError(
+                .conflict, "the schedule of stack \(user.metadata.name) uses backup store \(name)",
+                remedy: "remove it first: covey backup schedule --stack \(user.metadata.name) --off",
+                resource: ResourceReference("backup store", name))
+        }
         // No VM follows these schedules.
         for volume in try await Volumes(core).list(tenant).items where volume.status.backups?.schedule.store == name {
             try await Volumes(core).updateStatus(volume.metadata.id) { $0.backups = nil }

@@ -11,16 +11,16 @@ package struct ImageUses: Sendable {
     package func check(_ image: Image) throws(CoveyError) {
         let name = image.metadata.name
         guard let all = users[image.metadata.id] else { return }
-        guard let user = all.first(where: { $0.tenant == image.metadata.tenant })?.reference else {
-            throw CoveyError.usedByOtherTenant("image", name)
-        }
-        let others = all.count > 1 ? " and \(all.count - 1) more" : ""
+        let named = all.filter { $0.tenant == image.metadata.tenant }.prefix(5).map(\.reference)
+        guard let user = named.first else { throw CoveyError.usedByOtherTenant("image", name) }
+        let list = named.map(\.description).joined(separator: ", ")
+        let others = all.count > named.count ? " and \(all.count - named.count) more" : ""
         let holders = [ResourceKind.machine, .snapshot, .task, .service].map(\.rawValue)
         let remedy =
             holders.contains(user.kind)
             ? "remove them first: covey \(user.kind) rm \(user.name)" : "wait until \(user) is ready"
         throw CoveyError(
-            .conflict, "image \(name) is used by \(user)\(others)", remedy: remedy,
+            .conflict, "image \(name) is used by \(list)\(others)", remedy: remedy,
             resource: ResourceReference("image", name))
     }
 }

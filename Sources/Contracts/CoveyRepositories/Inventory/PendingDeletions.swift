@@ -34,7 +34,7 @@ struct PendingDeletions {
         try await distrustProtection()
         // A VM whose start fails is deleted for as long as its creation is unfinished. A backup would be made twice.
         for operation in try await repositories.operations.list().items
-        where [.createMachine, .cloneMachine, .backUpMachine].contains(operation.spec.kind)
+        where [.createMachine, .cloneMachine, .backUpMachine, .backUpStack].contains(operation.spec.kind)
             && !operation.status.state.isFinal
         {
             try await repositories.operations.updateStatus(operation.metadata.id) { $0.state = .cancelled }
@@ -49,6 +49,12 @@ struct PendingDeletions {
             try await repositories.volumes.updateStatus(volume.metadata.id) { status in
                 status.backups?.schedule.retainsBefore = now
                 status.replication?.replica?.outdated = true
+            }
+        }
+        for stack in try await repositories.stacks.list().items where stack.spec.backups != nil {
+            try await change(stack.metadata.id) { loaded in
+                loaded.record.spec.backups?.retainsBefore = now
+                return ["its schedule no longer deletes the existing backups"]
             }
         }
         for service in try await repositories.services.list().items where service.spec.backups != nil {

@@ -39,6 +39,18 @@ package struct Operations: ResourceRepository {
         }
     }
 
+    /// Ends an operation, unless it has ended or is gone.
+    package func finish(_ id: OperationID, _ state: OperationState, _ error: CoveyError?) async throws {
+        do {
+            try await updateStatus(id) { status in
+                status.state = state
+                status.error = error
+            }
+        } catch let error as CoveyError where error.code == .conflict || error.code == .notFound {
+            // A restore of the store or the removal of its node has ended it.
+        }
+    }
+
     /// Stores the wish to take it back; idempotent. Errors: ``ErrorCode/conflict`` where it is final.
     @discardableResult
     package func requestCancel(_ id: OperationID) async throws -> Operation {

@@ -14,6 +14,7 @@ package enum ResourceKind: String, Sendable, CaseIterable {
     case backupStore = "backup-store"
     case secret
     case service
+    case stack
 }
 
 /// The table of keys, and the only place that knows them: `docs/adr/0003-keys.md`.

@@ -39,26 +39,33 @@ package struct ServiceReplicas: Sendable {
         return state
     }
 
-    /// A slot's next replica, with the ids of those of its volumes that exist.
+    /// A slot's next replica, with the ids of those of its volumes that exist. They are found by their names, so that a
+    /// restored one takes the place of a lost one.
     ///
     /// - Throws: ``ErrorCode/notFound`` if a volume that the slot has had is gone.
     package func plan(_ service: ReplicatedService, slot: Int) async throws -> VirtualMachine {
+        let (replica, lost) = try await survey(service, slot: slot)
+        if let error = CoveyError(listing: lost) { throw error }
+        return replica
+    }
+
+    /// The same, with an error for each volume that is gone.
+    package func survey(_ service: ReplicatedService, slot: Int) async throws -> (
+        replica: VirtualMachine, lost: [CoveyError]
+    ) {
         var replica = service.replica(core.ids.next(VirtualMachine.self), slot: slot)
         // A service from before `cluster init` is no longer tied to its first host.
         if !replica.isPinned, replica.spec.shares.isEmpty, try await Nodes(core: core).isCluster() {
             replica.spec.placement?.nodeID = nil
         }
-        for (index, mount) in replica.spec.volumes.enumerated() where mount.volumeID == nil {
+        var lost: [CoveyError] = []
+        for (index, mount) in replica.spec.volumes.enumerated() {
             let entry = try await core.store.get(KeySpace.name(.volume, service.metadata.tenant, mount.volume))
             replica.spec.volumes[index].volumeID = entry.flatMap { VolumeID($0.text) }
-            guard entry == nil, service.status.volumes.contains(mount.volume) else { continue }
-            throw CoveyError(
-                .notFound, "volume \(mount.volume) is gone, and its replica does not start without its data",
-                remedy:
-                    "restore it under that name, or accept the loss: covey volume create \(mount.volume) --size \(RunSteps.volumeSize)"
-            )
+            guard entry == nil, mount.volumeID != nil || service.status.volumes.contains(mount.volume) else { continue }
+            lost.append(.volumeIsGone(mount.volume, service: service.metadata.name))
         }
-        return replica
+        return (replica, lost)
     }
 
     /// What the scheduler needs to place a new replica.

@@ -89,18 +89,19 @@ package struct Services: ResourceRepository {
     package func checkUnused<Kind>(_ resource: Metadata<Kind>, kind: String) async throws {
         let id = resource.id.description
         let users = try await list().items.filter { service in
-            let isOwnVolume =
+            let named = service.spec.templates.flatMap(\.volumes).filter { $0.volumeID != nil }.map(\.volume)
+            let isItsVolume =
                 kind == "volume" && service.metadata.tenant == resource.tenant
-                && service.ownVolumes.contains(resource.name)
+                && (service.ownVolumes + named).contains(resource.name)
             return !service.spec.deleting
-                && (isOwnVolume || service.spec.templates.contains { $0.references.contains(id) })
+                && (isItsVolume || service.spec.templates.contains { $0.references.contains(id) })
         }
         guard !users.isEmpty else { return }
-        guard let name = users.first(where: { $0.metadata.tenant == resource.tenant })?.metadata.name else {
-            throw CoveyError.usedByOtherTenant(kind, resource.name)
-        }
+        let names = users.filter { $0.metadata.tenant == resource.tenant }.map { "service \($0.metadata.name)" }
+        guard !names.isEmpty else { throw CoveyError.usedByOtherTenant(kind, resource.name) }
         throw CoveyError(
-            .conflict, "\(kind) \(resource.name) is used by the current or the previous version of service \(name)",
+            .conflict,
+            "\(kind) \(resource.name) is used by the current or the previous version of \(names.joined(separator: ", "))",
             remedy: "change, scale down or remove the service first", resource: ResourceReference(kind, resource.name))
     }
 
@@ -128,13 +129,6 @@ extension ReplicatedService: StoredResource {
         guard new.phase == .stalled, old.phase != .stalled else { return [] }
         return [Happening(.unhealthy, new.message ?? "it makes no progress")]
     }
-
-    /// The names of the volumes that its wanted replicas have to themselves.
-    package var ownVolumes: [String] {
-        spec.current.machine.volumes.filter { $0.volumeID == nil }.flatMap { mount in
-            (0..<spec.replicas).map { volumeName(of: mount, slot: $0 + 1) }
-        }
-    }
 }
 
 extension ServiceSpec {
@@ -146,7 +140,7 @@ extension ServiceSpec {
 
 extension MachineSpec {
     fileprivate var references: [String?] {
-        volumes.map(\.volumeID?.description) + networks.map(\.networkID?.description) + [kernelID?.description]
+        networks.map(\.networkID?.description) + [kernelID?.description]
     }
 }
 

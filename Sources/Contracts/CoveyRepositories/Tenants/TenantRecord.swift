@@ -79,7 +79,7 @@ struct ChargedKey: Sendable {
             let status = try Snapshot.statusFormat.decode(value)
             let volumes: [ByteCount?] = status.volumes.map(\.allocated)
             return stored([status.memory, status.disk] + volumes, isRefusable: status.state == .pending)
-        case (.operation, _), (.backupStore, _), (.secret, _): return Charge()
+        case (.operation, _), (.backupStore, _), (.secret, _), (.stack, _): return Charge()
         }
     }
 }

@@ -2,7 +2,7 @@ package import CoveyModel
 
 /// Tenants and their quotas. The first resource of an unknown tenant creates it, and `default` always exists.
 package struct Tenants: Sendable {
-    private static let kinds = ResourceKind.allCases.filter { $0 != .operation }
+    private static let kinds = ResourceKind.allCases.filter { $0 != .operation && $0 != .stack }
 
     let core: RepositoryCore
 
@@ -129,6 +129,8 @@ package struct Tenants: Sendable {
                     .conflict, "tenant \(tenant) still has \(held.joined(separator: ", "))",
                     remedy: "list and delete them with --tenant \(tenant)", resource: reference, retryable: false)
             }
+            let stacks = Stacks(core: core)
+            for record in try await stacks.list(tenant).items { try await stacks.table.remove(record.metadata.id) }
             let removal = Transaction(
                 compares: prefixes.map { .prefixEmpty($0) },
                 success: [.delete(KeySpace.tenant("\(tenant)")), .delete(KeySpace.usage("\(tenant)"))])

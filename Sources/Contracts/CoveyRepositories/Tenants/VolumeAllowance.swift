@@ -6,12 +6,13 @@ package struct VolumeAllowance: Sendable {
     fileprivate let usage: Amounts
 
     /// Errors: ``ErrorCode/exhausted`` if a volume of this size would be refused.
-    package func check(_ size: ByteCount) throws(CoveyError) { try check([size], of: nil) }
+    package func check(_ size: ByteCount) throws(CoveyError) { try check([size], of: []) }
 
-    /// The same for several volumes, together with a new VM.
-    package func check(_ sizes: [ByteCount], of machine: MachineSpec?) throws(CoveyError) {
+    /// The same for several volumes, together with new VMs and other items.
+    package func check(_ sizes: [ByteCount], of machines: [MachineSpec], and others: Amounts = [:]) throws(CoveyError) {
         var check = empty
-        if let machine { check.note(from: ChargedKey.Charge(), to: ChargedKey.Charge(machine)) }
+        check.note(from: ChargedKey.Charge(), to: ChargedKey.Charge(amounts: others))
+        for machine in machines { check.note(from: ChargedKey.Charge(), to: ChargedKey.Charge(machine)) }
         for size in sizes {
             check.note(from: ChargedKey.Charge(), to: ChargedKey.Charge(amounts: [.volumes: 1, .disk: size.bytes]))
         }

@@ -18,7 +18,7 @@ enum DockerVerbs {
     static func advice(_ verb: String) -> String? {
         switch verb {
         case "buildx", "builder": "build a Dockerfile with covey build -t NAME DIRECTORY"
-        case "compose", "stack", "up", "down":
+        case "compose", "stack deploy", "up", "down":
             "run eval \"$(covey docker env)\" and use docker compose, or write a stack file for covey apply -f FILE"
         case "search": "Covey does not search registries; covey image catalog lists the configured catalogs"
         case "diff", "vm diff": "copy the files out with covey cp VM:PATH DIR, and compare them there"

@@ -20,6 +20,23 @@ extension StackApplication {
                 remedy: "set backupStore to one of \(stores.joined(separator: ", "))")
     }
 
+    /// Tells the daemon which VMs, services and volumes a backup of the stack has, and in which order they start.
+    func declare(_ file: Stack) async throws {
+        var declaration = StackDeclaration()
+        for resource in file.resources {
+            switch resource.kind {
+            case .machines, .services: declaration.workloads[resource.name] = resource.after
+            case .volumes: declaration.volumes.append(resource.name)
+            case .networks, .images: break
+            }
+        }
+        do { try await client.stacks.declare(stack, declaration) } catch let error as CoveyError
+            where [.denied, .unsupported, .notFound].contains(error.code)
+        {
+            // Its backups then have what carries its label. A role or a cluster that cannot make them can still apply.
+        }
+    }
+
     /// Sets or removes the schedule of a VM or service, unless it declares none, or has the declared one.
     func setSchedule(of resource: StackResource) async throws {
         guard resource.text("backupEvery") != nil else { return }
@@ -48,6 +65,14 @@ extension StackResource {
 }
 
 extension StackStep {
+    /// Its resource with the whole backup schedule; nil if the step does not change that.
+    var newSchedule: StackResource? {
+        let differs = differences.contains { difference in
+            StackField.backupSchedule.contains { $0.name == difference.field }
+        }
+        return differs || action == .create ? resource.keepingSchedule(of: there) : nil
+    }
+
     /// Its differences, apart from those of the backup schedule.
     var otherDifferences: [Difference] {
         differences.filter { difference in !StackField.backupSchedule.contains { $0.name == difference.field } }

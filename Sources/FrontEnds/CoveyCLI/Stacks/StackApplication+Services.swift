@@ -12,18 +12,20 @@ extension StackApplication {
         try await finish(created)
     }
 
-    /// If a key of the VMs differs, the new replicas get exactly the file's options.
     func changeService(_ step: StackStep, dryRun: Bool) async throws {
-        let resource = step.resource
-        let settings = StackField.serviceSettings.map(\.name)
-        let replaces = step.otherDifferences.contains { !settings.contains($0.field) }
-        // A new template may need an image, a network or a volume that a dry run does not create.
-        if dryRun, replaces { return }
         var change = ServiceChange()
-        change.settings = resource.serviceSettings
-        if replaces { change.template = try await request(for: resource) }
-        let updated = try await client.services.update(resource.name, change, dryRun: dryRun)
+        change.settings = step.changedSettings
+        if step.replacesMachines { change.patch = try await patch(for: step, dryRun: dryRun) }
+        let updated = try await client.services.update(step.resource.name, change, dryRun: dryRun)
         if !dryRun { try await finish(updated) }
+    }
+
+    /// Waits until a service that was not changed runs. Errors: it is stalled.
+    func judge(_ resource: StackResource) async throws {
+        let service = try await client.services.get(resource.name)
+        guard service.status.phase != .running || service.status.observedGeneration != service.metadata.generation
+        else { return }
+        try await ServiceWait(client: client, quiet: quiet).wait(for: service)
     }
 
     private func finish(_ service: ReplicatedService) async throws {

@@ -4,62 +4,129 @@ internal import CoveyStacks
 
 /// Carries a plan out, step by step; what is done when a step fails stays done, and the next run goes on from there.
 struct StackApplication: Sendable {
+    private static let defaultNetwork = "default"
+
     let stack: String
     let client: CoveyClient
     let quiet: Bool
     /// What the plan creates, which the daemon does not know in a dry run.
-    var plannedVolumes: [String] = []
-    var plannedNetworks: [String] = []
+    let planned: [StackResource]
 
-    /// Everything that exists, as a stack would declare it.
-    static func present(_ client: CoveyClient) async throws -> [StackResource] {
-        let networks = try await client.networks.list().filter { !$0.spec.deleting }
-        let volumes = try await client.volumes.list().filter { !$0.spec.deleting }
-        let images = try await client.images.list()
-        let machines = try await client.machines.list().filter { !$0.spec.deleting && $0.spec.service == nil }
-        func entrypoint(_ spec: MachineSpec) -> [String] {
-            images.first { $0.metadata.id == spec.imageID }?.status.configuration.entrypoint ?? []
-        }
-        var declared = machines.map { StackResource($0, entrypoint: entrypoint($0.spec)) }
-        do {
-            for service in try await client.services.list() where !service.spec.deleting {
-                declared.append(StackResource(service, entrypoint: entrypoint(service.spec.current.machine)))
+    /// Has the daemon check every change of an existing VM or service before the first is made.
+    ///
+    /// - Parameter pulls: Whether a missing image is pulled for that.
+    func check(_ plan: StackPlan, pulls: Bool) async throws {
+        var problems: [CoveyError] = []
+        var mayFreeSomething = false
+        for step in plan.steps {
+            do {
+                if pulls, step.replacesMachines, let image = step.patch(stack: stack).image, !isPlanned(.images, image)
+                {
+                    try await fetch(image)
+                }
+                try await carryOut(step, dryRun: true)
+            } catch let error as CoveyError where error.code != .unavailable && error.code != .cancelled {
+                // The step is checked again when its turn has come.
+                if !mayFreeSomething || ![.conflict, .exhausted].contains(error.code) { problems.append(error) }
             }
-        } catch let error as CoveyError where error.code == .denied || error.code == .unsupported {
-            // A daemon or a role from before services can still apply the other kinds.
+            if [.machines, .services].contains(step.resource.kind), step.mayFreeSomething { mayFreeSomething = true }
         }
-        return networks.map { StackResource($0) } + volumes.map { StackResource($0) }
-            + images.map { StackResource($0) } + declared
+        if let error = CoveyError(listing: problems) { throw error }
+    }
+
+    /// Does all steps, and then judges the services and VMs that they have left alone.
+    func carryOut(_ plan: StackPlan) async throws {
+        var unjudged = plan.steps.filter { $0.action == .keep }.compactMap(\.there)
+            .filter { $0.kind == .services || $0.startError != nil }
+        for step in plan.steps where step.action != .keep {
+            // What is pruned may be serving in place of a service that does not run.
+            let awaited = unjudged.filter { step.action == .remove || step.resource.after.contains($0.name) }
+            try await judge(all: awaited)
+            unjudged.removeAll(where: awaited.contains)
+            let waiting = try await carryOut(step, dryRun: false).map(\.field).joined(separator: ", ")
+            if !waiting.isEmpty { note("\(waiting) of \(step.resource.name) will change at its next start") }
+        }
+        try await judge(all: unjudged)
+    }
+
+    func note(_ text: String) { if !quiet { Standard.error("note: \(text)\n") } }
+
+    private func judge(all workloads: [StackResource]) async throws {
+        var failures: [CoveyError] = []
+        for workload in workloads {
+            if let cause = workload.startError {
+                failures.append(
+                    CoveyError(
+                        .failure, "vm \(workload.name) has never started: \(cause.message)",
+                        remedy: "correct that, and then: covey vm start \(workload.name)"))
+                continue
+            }
+            do { try await judge(workload) } catch let error as CoveyError where error.code == .failure {
+                failures.append(error)
+            }
+        }
+        if let error = CoveyError(listing: failures) { throw error }
     }
 
     /// Does one step; a dry run only has the daemon check what it can. Returns what of it waits for the next start.
-    func carryOut(_ step: StackStep, dryRun: Bool) async throws -> [FieldChange] {
+    @discardableResult
+    private func carryOut(_ step: StackStep, dryRun: Bool) async throws -> [FieldChange] {
         do {
+            if let scheduled = step.newSchedule { try await requireStore(of: scheduled) }
+            var changes: [FieldChange] = []
             switch step.action {
-            case .keep: return []
-            case .change:
-                let hasNewSchedule = step.otherDifferences.count < step.differences.count
-                let scheduled = step.resource.keepingProtection(of: step.there)
-                if hasNewSchedule { try await requireStore(of: scheduled) }
-                let changes = step.otherDifferences.isEmpty ? [] : try await change(step, dryRun: dryRun)
-                if hasNewSchedule, !dryRun { try await setSchedule(of: scheduled) }
-                return changes.filter { $0.applies == .nextStart }
-            case .create, .replace, .remove:
-                if step.action != .remove { try await requireStore(of: step.resource) }
-                if dryRun {
-                    if step.action != .remove { _ = try await step.resource.machineFiles() }
-                    return []
-                }
-                // What is taken away first must be able to come back.
-                if step.action == .replace { try await requireParts(of: step.resource) }
-                if step.action != .create { try await remove(step.resource) }
-                if step.action != .remove { try await create(step.resource) }
-                return []
+            case .keep: break
+            case .create where dryRun: _ = try await step.resource.machineFiles()
+            case .create: try await create(step.resource)
+            case .remove: if !dryRun { try await remove(step.resource) }
+            case .change: if !step.otherDifferences.isEmpty { changes = try await change(step, dryRun: dryRun) }
+            case .replace:
+                let made = try await client.machines.replace(
+                    step.resource.name, try await patch(for: step, dryRun: dryRun), revision: step.there?.revision,
+                    dryRun: dryRun)
+                if !dryRun { try await CreateWait(goal: .ready, limit: nil, quiet: quiet).wait(client, made) }
             }
-        } catch var error as CoveyError {
-            error.message = "\(step.resource.kind.singular) \(step.resource.name): \(error.message)"
-            throw error
+            if !dryRun, step.action != .create, let scheduled = step.newSchedule {
+                try await setSchedule(of: scheduled)
+            }
+            return changes.filter { $0.applies == .nextStart }
+        } catch let error as CoveyError {
+            throw error.with(context: "\(step.resource.kind.singular) \(step.resource.name)")
         }
+    }
+
+    /// The changes for a step's new VMs. A dry run leaves out what does not exist yet.
+    func patch(for step: StackStep, dryRun: Bool) async throws -> MachinePatch {
+        var patch = step.patch(stack: stack)
+        if patch.sets(.files) || patch.sets(.userData) { patch.files = try await step.resource.machineFiles() }
+        if patch.sets(.shares) {
+            for share in (step.resource.list("shares") ?? []).compactMap({ SharedFolder($0) }) {
+                _ = try SharePlace(named: share)
+            }
+        }
+        guard dryRun else { return patch }
+        if let image = patch.image, try await MissingImage(name: image, quiet: quiet).find(client) == nil {
+            for key in ["image", "args"] { patch.values[key] = nil }
+            for key in patch.values.keys where key.hasPrefix("health") { patch.values[key] = nil }
+        }
+        if case .list(let items)? = patch.values["volumes"] {
+            patch.values["volumes"] = .list(items.filter { !isPlanned(.volumes, VolumeMount($0)?.volume) })
+        }
+        if case .list(let items)? = patch.values["networks"],
+            items.contains(where: { isPlanned(.networks, NetworkAttachment($0)?.network) })
+        {
+            patch.values["networks"] = .list([Self.defaultNetwork])
+        }
+        return patch
+    }
+
+    private func isPlanned(_ kind: StackKind, _ name: String?) -> Bool {
+        planned.contains { $0.kind == kind && $0.name == name }
+    }
+
+    private func fetch(_ image: String) async throws {
+        guard let found = try await MissingImage(name: image, quiet: quiet).fetch(client) else { return }
+        _ = try await client.configuration(of: found)
     }
 
     private func create(_ resource: StackResource) async throws {
@@ -100,19 +167,6 @@ struct StackApplication: Sendable {
         return request
     }
 
-    /// Whether all that a machine names is there; its image is fetched. Errors: ``ErrorCode/notFound``.
-    private func requireParts(of resource: StackResource) async throws {
-        let request = try await request(for: resource)
-        if let kernel = request.kernel { _ = try await client.kernels.get(kernel) }
-        for attachment in request.networks ?? [] { _ = try await client.networks.get(attachment.network) }
-        for mount in request.volumes { _ = try await client.volumes.get(mount.volume) }
-        // The old VM still holds its name, ports and volumes, so the daemon checks only the other values.
-        var trial = request
-        (trial.name, trial.ports, trial.volumes, trial.networks) = (nil, [], [], [])
-        trial.clusterPorts = []
-        _ = try await client.machines.create(trial, dryRun: true)
-    }
-
     private func makeImage(_ resource: StackResource) async throws {
         let labels = [Stack.label: stack]
         if let reference = resource.text("pull") {
@@ -132,8 +186,8 @@ struct StackApplication: Sendable {
         switch resource.kind {
         case .machines:
             var change = step.machineChange
-            if dryRun { change.attach.removeAll { plannedVolumes.contains($0.volume) } }
-            if dryRun, change.networks?.contains(where: { plannedNetworks.contains($0.network) }) == true {
+            if dryRun { change.attach.removeAll { isPlanned(.volumes, $0.volume) } }
+            if dryRun, change.networks?.contains(where: { isPlanned(.networks, $0.network) }) == true {
                 change.networks = nil
             }
             if dryRun, change.isEmpty { return [] }
@@ -164,5 +218,17 @@ struct StackApplication: Sendable {
             try await ServiceWait(client: client, quiet: true).wait(for: client.services.delete(resource.name))
         case .volumes, .images: return
         }
+    }
+}
+
+extension StackStep {
+    /// Whether a later step may get a port, an address, a volume, quota or capacity that this one gives up.
+    fileprivate var mayFreeSomething: Bool {
+        let keys = [
+            "ports", "clusterPorts", "networks", "volumes", "cpus", "memory", "replicas", "node", "nodeLabels",
+            "spread",
+            "colocate", "scratch",
+        ]
+        return differences.contains { keys.contains($0.field) }
     }
 }

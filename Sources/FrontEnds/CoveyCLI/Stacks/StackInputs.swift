@@ -27,7 +27,7 @@ struct StackInputs: Sendable {
         }
         // An item starts with its host path.
         resource.fields["files"] = declared.list("files").map { .list($0.map(path)) }
-        resource.fields["userData"] = declared.text("userData").map { .text(path($0)) }
+        if let file = declared.userData { resource.fields["userData"] = .text(path(file)) }
         return resource
     }
 
@@ -41,6 +41,8 @@ extension StackResource {
     /// Reads `files` and `userData`.
     func machineFiles() async throws -> [MachineFile] {
         try await HostFile.load(
-            (list("files") ?? []).compactMap { HostFile($0) }, userData: text("userData"), name: name)
+            (list("files") ?? []).compactMap { HostFile($0) }, userData: userData, name: name)
     }
+
+    fileprivate var userData: String? { fields["userData"] == .unset ? nil : text("userData") }
 }

@@ -59,6 +59,13 @@ extension StackResource {
 }
 
 extension StackStep {
+    /// What is changed of a service's own settings.
+    var changedSettings: ServiceSettings {
+        var changed = StackResource(resource.kind, resource.name)
+        for difference in differences { changed.fields[difference.field] = difference.to }
+        return changed.serviceSettings
+    }
+
     /// What is changed of a machine.
     var machineChange: MachineChange {
         var change = MachineChange()

@@ -51,7 +51,8 @@ struct DockerImage: Sendable {
 
 extension Image {
     var dockerID: String {
-        status.origin?.configurationDigest ?? "sha256:" + SHA256.hash(data: Array(contentKey.utf8)).hexadecimal
+        status.origin?.configurationDigest ?? metadata.labels[RestoredLabel.configurationDigest] ?? "sha256:"
+            + SHA256.hash(data: Array(contentKey.utf8)).hexadecimal
     }
 
     /// Its name for Docker's clients. To them, `busybox` and `debian` are Docker Hub's.

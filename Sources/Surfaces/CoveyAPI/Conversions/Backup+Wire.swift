@@ -56,7 +56,10 @@ extension Covey_V1_Backup {
         volumeIds = model.volumeIDs.map(\.description)
         if let name = model.service { service = name }
         if let place = model.position { position = place }
+        if let part = model.stack { stack = Covey_V1_StackBackupPart(part) }
+        if let details = model.stackContents { stackContents = Covey_V1_StackContents(details) }
         guard let details = model.contents else { return }
+        contents.secrets = details.secrets
         contents.image = details.image
         contents.kernel = details.kernel
         contents.rootDiskBytes = details.rootDisk.bytes
@@ -83,6 +86,8 @@ extension Backup {
         volumeIDs = try message.volumeIds.converted { id throws(CoveyError) in try VolumeID(wire: id, "volume_ids") }
         if message.hasService { service = message.service }
         if message.hasPosition { position = message.position }
+        if message.hasStack { stack = try StackBackupPart(message.stack) }
+        if message.hasStackContents { stackContents = StackContents(message.stackContents) }
         guard message.hasContents else { return }
         let volumes = try message.contents.volumes.converted { volume throws(CoveyError) in
             BackupVolume(
@@ -92,6 +97,7 @@ extension Backup {
         contents = BackupContents(
             image: message.contents.image, kernel: message.contents.kernel,
             rootDisk: ByteCount(message.contents.rootDiskBytes), volumes: volumes)
+        contents?.secrets = message.contents.secrets
     }
 }
 

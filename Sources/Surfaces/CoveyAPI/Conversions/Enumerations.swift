@@ -189,6 +189,7 @@ extension OperationKind: WireEnumeration {
         case .snapshotMachine: .snapshotMachine
         case .migrateMachine: .migrateMachine
         case .backUpMachine: .backUpMachine
+        case .backUpStack: .backUpStack
         case .deleteSnapshot: .deleteSnapshot
         }
     }

@@ -117,6 +117,7 @@ extension Covey_V1_UpdateServiceRequest {
         self.init()
         settings = Covey_V1_ServiceSettings(model.settings)
         if let template = model.template { vm = .init(template, tenant: "", requestID: "") }
+        if !model.patch.isEmpty { patch = Covey_V1_MachinePatch(model.patch) }
         if let name = model.image { image = name }
         command = model.command
         ready = model.ready.wire
@@ -135,6 +136,7 @@ extension ServiceChange {
         self.init()
         settings = try ServiceSettings(message.settings)
         if message.hasVm { template = try MachineRequest(template: message.vm) }
+        patch = try MachinePatch(message.patch)
         if message.hasImage { image = message.image }
         command = message.command
         ready = try ReadyCheck.optional(message.ready, "ready")

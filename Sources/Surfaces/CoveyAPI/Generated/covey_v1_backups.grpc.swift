@@ -1,4 +1,4 @@
-/// Backups of VMs in restic repositories.
+/// Backups of VMs and stacks in restic repositories.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -100,6 +100,32 @@ package enum Covey_V1_Backups: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "CreateStack" metadata.
+        package enum CreateStack: Sendable {
+            /// Request type for "CreateStack".
+            package typealias Input = Covey_V1_CreateBackupRequest
+            /// Response type for "CreateStack".
+            package typealias Output = Covey_V1_Operation
+            /// Descriptor for "CreateStack".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Backups"),
+                method: "CreateStack",
+                type: .unary
+            )
+        }
+        /// Namespace for "ScheduleStack" metadata.
+        package enum ScheduleStack: Sendable {
+            /// Request type for "ScheduleStack".
+            package typealias Input = Covey_V1_ScheduleBackupsRequest
+            /// Response type for "ScheduleStack".
+            package typealias Output = Covey_V1_Stack
+            /// Descriptor for "ScheduleStack".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Backups"),
+                method: "ScheduleStack",
+                type: .unary
+            )
+        }
         /// Namespace for "List" metadata.
         package enum List: Sendable {
             /// Request type for "List".
@@ -139,6 +165,32 @@ package enum Covey_V1_Backups: Sendable {
                 type: .serverStreaming
             )
         }
+        /// Namespace for "RestoreStack" metadata.
+        package enum RestoreStack: Sendable {
+            /// Request type for "RestoreStack".
+            package typealias Input = Covey_V1_RestoreStackRequest
+            /// Response type for "RestoreStack".
+            package typealias Output = Covey_V1_RestoreBackupResponse
+            /// Descriptor for "RestoreStack".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Backups"),
+                method: "RestoreStack",
+                type: .serverStreaming
+            )
+        }
+        /// Namespace for "RestoreVolumes" metadata.
+        package enum RestoreVolumes: Sendable {
+            /// Request type for "RestoreVolumes".
+            package typealias Input = Covey_V1_RestoreVolumesRequest
+            /// Response type for "RestoreVolumes".
+            package typealias Output = Covey_V1_RestoreBackupResponse
+            /// Descriptor for "RestoreVolumes".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Backups"),
+                method: "RestoreVolumes",
+                type: .serverStreaming
+            )
+        }
         /// Namespace for "Verify" metadata.
         package enum Verify: Sendable {
             /// Request type for "Verify".
@@ -173,9 +225,13 @@ package enum Covey_V1_Backups: Sendable {
             Create.descriptor,
             Schedule.descriptor,
             ScheduleService.descriptor,
+            CreateStack.descriptor,
+            ScheduleStack.descriptor,
             List.descriptor,
             Get.descriptor,
             Restore.descriptor,
+            RestoreStack.descriptor,
+            RestoreVolumes.descriptor,
             Verify.descriptor,
             Delete.descriptor
         ]
@@ -312,6 +368,42 @@ extension Covey_V1_Backups {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ReplicatedService>
 
+        /// Handle the "CreateStack" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Backs up a stack, with the disks of all its VMs at one instant. The operation's `target_id` is the ID of the backup.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_CreateBackupRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_Operation` messages.
+        func createStack(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_CreateBackupRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Operation>
+
+        /// Handle the "ScheduleStack" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sets or removes the schedule of a whole stack.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_ScheduleBackupsRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_Stack` messages.
+        func scheduleStack(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_ScheduleBackupsRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Stack>
+
         /// Handle the "List" method.
         ///
         /// > Source IDL Documentation:
@@ -366,11 +458,48 @@ extension Covey_V1_Backups {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_RestoreBackupResponse>
 
+        /// Handle the "RestoreStack" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a stack from a backup, and starts it. It deletes nothing, and a repeat continues where it has failed.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_RestoreStackRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_RestoreBackupResponse` messages.
+        func restoreStack(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_RestoreStackRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_RestoreBackupResponse>
+
+        /// Handle the "RestoreVolumes" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Restores only the volumes of a VM's backup.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_RestoreVolumesRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_RestoreBackupResponse` messages.
+        func restoreVolumes(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_RestoreVolumesRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_RestoreBackupResponse>
+
         /// Handle the "Verify" method.
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Restores a backup to a temporary VM without a network, waits until that is ready, and deletes it.
+        /// > Restores a VM's backup to a temporary VM without a network, waits until that is ready, and deletes it. Of a stack's
+        /// > backup it reads and checks all data.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_VerifyBackupRequest` messages.
@@ -519,6 +648,42 @@ extension Covey_V1_Backups {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_ReplicatedService>
 
+        /// Handle the "CreateStack" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Backs up a stack, with the disks of all its VMs at one instant. The operation's `target_id` is the ID of the backup.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_CreateBackupRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_Operation` message.
+        func createStack(
+            request: GRPCCore.ServerRequest<Covey_V1_CreateBackupRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_Operation>
+
+        /// Handle the "ScheduleStack" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sets or removes the schedule of a whole stack.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ScheduleBackupsRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_Stack` message.
+        func scheduleStack(
+            request: GRPCCore.ServerRequest<Covey_V1_ScheduleBackupsRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_Stack>
+
         /// Handle the "List" method.
         ///
         /// > Source IDL Documentation:
@@ -573,11 +738,48 @@ extension Covey_V1_Backups {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_RestoreBackupResponse>
 
+        /// Handle the "RestoreStack" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a stack from a backup, and starts it. It deletes nothing, and a repeat continues where it has failed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_RestoreStackRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_RestoreBackupResponse` messages.
+        func restoreStack(
+            request: GRPCCore.ServerRequest<Covey_V1_RestoreStackRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_RestoreBackupResponse>
+
+        /// Handle the "RestoreVolumes" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Restores only the volumes of a VM's backup.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_RestoreVolumesRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_RestoreBackupResponse` messages.
+        func restoreVolumes(
+            request: GRPCCore.ServerRequest<Covey_V1_RestoreVolumesRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_RestoreBackupResponse>
+
         /// Handle the "Verify" method.
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Restores a backup to a temporary VM without a network, waits until that is ready, and deletes it.
+        /// > Restores a VM's backup to a temporary VM without a network, waits until that is ready, and deletes it. Of a stack's
+        /// > backup it reads and checks all data.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_VerifyBackupRequest` message.
@@ -724,6 +926,42 @@ extension Covey_V1_Backups {
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_ReplicatedService
 
+        /// Handle the "CreateStack" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Backs up a stack, with the disks of all its VMs at one instant. The operation's `target_id` is the ID of the backup.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_CreateBackupRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_Operation` to respond with.
+        func createStack(
+            request: Covey_V1_CreateBackupRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_Operation
+
+        /// Handle the "ScheduleStack" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sets or removes the schedule of a whole stack.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_ScheduleBackupsRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_Stack` to respond with.
+        func scheduleStack(
+            request: Covey_V1_ScheduleBackupsRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_Stack
+
         /// Handle the "List" method.
         ///
         /// > Source IDL Documentation:
@@ -779,11 +1017,50 @@ extension Covey_V1_Backups {
             context: GRPCCore.ServerContext
         ) async throws
 
+        /// Handle the "RestoreStack" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a stack from a backup, and starts it. It deletes nothing, and a repeat continues where it has failed.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_RestoreStackRequest` message.
+        ///   - response: A response stream of `Covey_V1_RestoreBackupResponse` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        func restoreStack(
+            request: Covey_V1_RestoreStackRequest,
+            response: GRPCCore.RPCWriter<Covey_V1_RestoreBackupResponse>,
+            context: GRPCCore.ServerContext
+        ) async throws
+
+        /// Handle the "RestoreVolumes" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Restores only the volumes of a VM's backup.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_RestoreVolumesRequest` message.
+        ///   - response: A response stream of `Covey_V1_RestoreBackupResponse` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        func restoreVolumes(
+            request: Covey_V1_RestoreVolumesRequest,
+            response: GRPCCore.RPCWriter<Covey_V1_RestoreBackupResponse>,
+            context: GRPCCore.ServerContext
+        ) async throws
+
         /// Handle the "Verify" method.
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Restores a backup to a temporary VM without a network, waits until that is ready, and deletes it.
+        /// > Restores a VM's backup to a temporary VM without a network, waits until that is ready, and deletes it. Of a stack's
+        /// > backup it reads and checks all data.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_VerifyBackupRequest` message.
@@ -889,6 +1166,28 @@ extension Covey_V1_Backups.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Covey_V1_Backups.Method.CreateStack.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_CreateBackupRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_Operation>(),
+            handler: { request, context in
+                try await self.createStack(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_V1_Backups.Method.ScheduleStack.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ScheduleBackupsRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_Stack>(),
+            handler: { request, context in
+                try await self.scheduleStack(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Covey_V1_Backups.Method.List.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ListBackupsRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ListBackupsResponse>(),
@@ -916,6 +1215,28 @@ extension Covey_V1_Backups.StreamingServiceProtocol {
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_RestoreBackupResponse>(),
             handler: { request, context in
                 try await self.restore(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_V1_Backups.Method.RestoreStack.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_RestoreStackRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_RestoreBackupResponse>(),
+            handler: { request, context in
+                try await self.restoreStack(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_V1_Backups.Method.RestoreVolumes.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_RestoreVolumesRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_RestoreBackupResponse>(),
+            handler: { request, context in
+                try await self.restoreVolumes(
                     request: request,
                     context: context
                 )
@@ -1015,6 +1336,28 @@ extension Covey_V1_Backups.ServiceProtocol {
         return GRPCCore.StreamingServerResponse(single: response)
     }
 
+    package func createStack(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_CreateBackupRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Operation> {
+        let response = try await self.createStack(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func scheduleStack(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_ScheduleBackupsRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Stack> {
+        let response = try await self.scheduleStack(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
     package func list(
         request: GRPCCore.StreamingServerRequest<Covey_V1_ListBackupsRequest>,
         context: GRPCCore.ServerContext
@@ -1042,6 +1385,28 @@ extension Covey_V1_Backups.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_RestoreBackupResponse> {
         let response = try await self.restore(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return response
+    }
+
+    package func restoreStack(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_RestoreStackRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_RestoreBackupResponse> {
+        let response = try await self.restoreStack(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return response
+    }
+
+    package func restoreVolumes(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_RestoreVolumesRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_RestoreBackupResponse> {
+        let response = try await self.restoreVolumes(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -1152,6 +1517,32 @@ extension Covey_V1_Backups.SimpleServiceProtocol {
         )
     }
 
+    package func createStack(
+        request: GRPCCore.ServerRequest<Covey_V1_CreateBackupRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_Operation> {
+        return GRPCCore.ServerResponse<Covey_V1_Operation>(
+            message: try await self.createStack(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func scheduleStack(
+        request: GRPCCore.ServerRequest<Covey_V1_ScheduleBackupsRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_Stack> {
+        return GRPCCore.ServerResponse<Covey_V1_Stack>(
+            message: try await self.scheduleStack(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
     package func list(
         request: GRPCCore.ServerRequest<Covey_V1_ListBackupsRequest>,
         context: GRPCCore.ServerContext
@@ -1186,6 +1577,40 @@ extension Covey_V1_Backups.SimpleServiceProtocol {
             metadata: [:],
             producer: { writer in
                 try await self.restore(
+                    request: request.message,
+                    response: writer,
+                    context: context
+                )
+                return [:]
+            }
+        )
+    }
+
+    package func restoreStack(
+        request: GRPCCore.ServerRequest<Covey_V1_RestoreStackRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_RestoreBackupResponse> {
+        return GRPCCore.StreamingServerResponse<Covey_V1_RestoreBackupResponse>(
+            metadata: [:],
+            producer: { writer in
+                try await self.restoreStack(
+                    request: request.message,
+                    response: writer,
+                    context: context
+                )
+                return [:]
+            }
+        )
+    }
+
+    package func restoreVolumes(
+        request: GRPCCore.ServerRequest<Covey_V1_RestoreVolumesRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_RestoreBackupResponse> {
+        return GRPCCore.StreamingServerResponse<Covey_V1_RestoreBackupResponse>(
+            metadata: [:],
+            producer: { writer in
+                try await self.restoreVolumes(
                     request: request.message,
                     response: writer,
                     context: context
@@ -1373,6 +1798,52 @@ extension Covey_V1_Backups {
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ReplicatedService>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
+        /// Call the "CreateStack" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Backs up a stack, with the disks of all its VMs at one instant. The operation's `target_id` is the ID of the backup.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_CreateBackupRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_CreateBackupRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_Operation` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func createStack<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_CreateBackupRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_CreateBackupRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_Operation>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Operation>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "ScheduleStack" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sets or removes the schedule of a whole stack.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ScheduleBackupsRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ScheduleBackupsRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_Stack` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func scheduleStack<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ScheduleBackupsRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ScheduleBackupsRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_Stack>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Stack>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
         /// Call the "List" method.
         ///
         /// > Source IDL Documentation:
@@ -1442,11 +1913,58 @@ extension Covey_V1_Backups {
             onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_RestoreBackupResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
+        /// Call the "RestoreStack" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a stack from a backup, and starts it. It deletes nothing, and a repeat continues where it has failed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_RestoreStackRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_RestoreStackRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_RestoreBackupResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func restoreStack<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_RestoreStackRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_RestoreStackRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_RestoreBackupResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_RestoreBackupResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "RestoreVolumes" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Restores only the volumes of a VM's backup.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_RestoreVolumesRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_RestoreVolumesRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_RestoreBackupResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func restoreVolumes<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_RestoreVolumesRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_RestoreVolumesRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_RestoreBackupResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_RestoreBackupResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
         /// Call the "Verify" method.
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Restores a backup to a temporary VM without a network, waits until that is ready, and deletes it.
+        /// > Restores a VM's backup to a temporary VM without a network, waits until that is ready, and deletes it. Of a stack's
+        /// > backup it reads and checks all data.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_VerifyBackupRequest` message.
@@ -1709,6 +2227,74 @@ extension Covey_V1_Backups {
             )
         }
 
+        /// Call the "CreateStack" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Backs up a stack, with the disks of all its VMs at one instant. The operation's `target_id` is the ID of the backup.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_CreateBackupRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_CreateBackupRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_Operation` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func createStack<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_CreateBackupRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_CreateBackupRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_Operation>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Operation>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Backups.Method.CreateStack.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "ScheduleStack" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sets or removes the schedule of a whole stack.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ScheduleBackupsRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ScheduleBackupsRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_Stack` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func scheduleStack<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ScheduleBackupsRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ScheduleBackupsRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_Stack>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Stack>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Backups.Method.ScheduleStack.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "List" method.
         ///
         /// > Source IDL Documentation:
@@ -1809,11 +2395,76 @@ extension Covey_V1_Backups {
             )
         }
 
+        /// Call the "RestoreStack" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a stack from a backup, and starts it. It deletes nothing, and a repeat continues where it has failed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_RestoreStackRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_RestoreStackRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_RestoreBackupResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func restoreStack<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_RestoreStackRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_RestoreStackRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_RestoreBackupResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_RestoreBackupResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.serverStreaming(
+                request: request,
+                descriptor: Covey_V1_Backups.Method.RestoreStack.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "RestoreVolumes" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Restores only the volumes of a VM's backup.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_RestoreVolumesRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_RestoreVolumesRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_RestoreBackupResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func restoreVolumes<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_RestoreVolumesRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_RestoreVolumesRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_RestoreBackupResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_RestoreBackupResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.serverStreaming(
+                request: request,
+                descriptor: Covey_V1_Backups.Method.RestoreVolumes.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "Verify" method.
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Restores a backup to a temporary VM without a network, waits until that is ready, and deletes it.
+        /// > Restores a VM's backup to a temporary VM without a network, waits until that is ready, and deletes it. Of a stack's
+        /// > backup it reads and checks all data.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_VerifyBackupRequest` message.
@@ -2054,6 +2705,64 @@ extension Covey_V1_Backups.ClientProtocol {
         )
     }
 
+    /// Call the "CreateStack" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Backs up a stack, with the disks of all its VMs at one instant. The operation's `target_id` is the ID of the backup.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_CreateBackupRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func createStack<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_CreateBackupRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Operation>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.createStack(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_CreateBackupRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_Operation>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "ScheduleStack" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Sets or removes the schedule of a whole stack.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_ScheduleBackupsRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func scheduleStack<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_ScheduleBackupsRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Stack>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.scheduleStack(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ScheduleBackupsRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_Stack>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "List" method.
     ///
     /// > Source IDL Documentation:
@@ -2139,11 +2848,66 @@ extension Covey_V1_Backups.ClientProtocol {
         )
     }
 
+    /// Call the "RestoreStack" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Creates a stack from a backup, and starts it. It deletes nothing, and a repeat continues where it has failed.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_RestoreStackRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func restoreStack<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_RestoreStackRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_RestoreBackupResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        try await self.restoreStack(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_RestoreStackRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_RestoreBackupResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "RestoreVolumes" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Restores only the volumes of a VM's backup.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_RestoreVolumesRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func restoreVolumes<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_RestoreVolumesRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_RestoreBackupResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        try await self.restoreVolumes(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_RestoreVolumesRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_RestoreBackupResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "Verify" method.
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Restores a backup to a temporary VM without a network, waits until that is ready, and deletes it.
+    /// > Restores a VM's backup to a temporary VM without a network, waits until that is ready, and deletes it. Of a stack's
+    /// > backup it reads and checks all data.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_VerifyBackupRequest` message.
@@ -2397,6 +3161,72 @@ extension Covey_V1_Backups.ClientProtocol {
         )
     }
 
+    /// Call the "CreateStack" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Backs up a stack, with the disks of all its VMs at one instant. The operation's `target_id` is the ID of the backup.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func createStack<Result>(
+        _ message: Covey_V1_CreateBackupRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Operation>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_CreateBackupRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.createStack(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "ScheduleStack" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Sets or removes the schedule of a whole stack.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func scheduleStack<Result>(
+        _ message: Covey_V1_ScheduleBackupsRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Stack>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_ScheduleBackupsRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.scheduleStack(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "List" method.
     ///
     /// > Source IDL Documentation:
@@ -2494,11 +3324,74 @@ extension Covey_V1_Backups.ClientProtocol {
         )
     }
 
+    /// Call the "RestoreStack" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Creates a stack from a backup, and starts it. It deletes nothing, and a repeat continues where it has failed.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func restoreStack<Result>(
+        _ message: Covey_V1_RestoreStackRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_RestoreBackupResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_RestoreStackRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.restoreStack(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "RestoreVolumes" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Restores only the volumes of a VM's backup.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func restoreVolumes<Result>(
+        _ message: Covey_V1_RestoreVolumesRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_RestoreBackupResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_RestoreVolumesRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.restoreVolumes(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "Verify" method.
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Restores a backup to a temporary VM without a network, waits until that is ready, and deletes it.
+    /// > Restores a VM's backup to a temporary VM without a network, waits until that is ready, and deletes it. Of a stack's
+    /// > backup it reads and checks all data.
     ///
     /// - Parameters:
     ///   - message: request message to send.

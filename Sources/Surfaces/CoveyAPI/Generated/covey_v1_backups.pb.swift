@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// Backups of VMs in restic repositories.
+/// Backups of VMs and stacks in restic repositories.
 
 package import SwiftProtobuf
 
@@ -92,80 +92,169 @@ package nonisolated struct Covey_V1_BackupStoreStatus: Sendable {
   package init() {}
 }
 
-package nonisolated struct Covey_V1_Backup: Sendable {
+package nonisolated struct Covey_V1_Backup: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  package var id: String = String()
+  package var id: String {
+    get {_storage._id}
+    set {_uniqueStorage()._id = newValue}
+  }
 
-  package var store: String = String()
+  package var store: String {
+    get {_storage._store}
+    set {_uniqueStorage()._store = newValue}
+  }
 
-  /// The VM's name when it was backed up.
-  package var vm: String = String()
+  /// The VM's name when it was backed up. Empty for the backup of a whole stack.
+  package var vm: String {
+    get {_storage._vm}
+    set {_uniqueStorage()._vm = newValue}
+  }
 
-  package var vmID: String = String()
+  package var vmID: String {
+    get {_storage._vmID}
+    set {_uniqueStorage()._vmID = newValue}
+  }
 
   /// The VM's tenant.
-  package var tenant: String = String()
+  package var tenant: String {
+    get {_storage._tenant}
+    set {_uniqueStorage()._tenant = newValue}
+  }
 
   /// The instant that its disks show.
   package var takenAt: SwiftProtobuf.Google_Protobuf_Timestamp {
-    get {_takenAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
-    set {_takenAt = newValue}
+    get {_storage._takenAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_uniqueStorage()._takenAt = newValue}
   }
   /// Returns true if `takenAt` has been explicitly set.
-  package var hasTakenAt: Bool {self._takenAt != nil}
+  package var hasTakenAt: Bool {_storage._takenAt != nil}
   /// Clears the value of `takenAt`. Subsequent reads from it will return its default value.
-  package mutating func clearTakenAt() {self._takenAt = nil}
+  package mutating func clearTakenAt() {_uniqueStorage()._takenAt = nil}
 
   /// Its data without holes, before compression and deduplication.
-  package var sizeBytes: Int64 = 0
+  package var sizeBytes: Int64 {
+    get {_storage._sizeBytes}
+    set {_uniqueStorage()._sizeBytes = newValue}
+  }
 
   /// Whether a schedule made it, and so may delete it.
-  package var scheduled: Bool = false
+  package var scheduled: Bool {
+    get {_storage._scheduled}
+    set {_uniqueStorage()._scheduled = newValue}
+  }
 
   /// Absent in a list.
   package var contents: Covey_V1_BackupContents {
-    get {_contents ?? Covey_V1_BackupContents()}
-    set {_contents = newValue}
+    get {_storage._contents ?? Covey_V1_BackupContents()}
+    set {_uniqueStorage()._contents = newValue}
   }
   /// Returns true if `contents` has been explicitly set.
-  package var hasContents: Bool {self._contents != nil}
+  package var hasContents: Bool {_storage._contents != nil}
   /// Clears the value of `contents`. Subsequent reads from it will return its default value.
-  package mutating func clearContents() {self._contents = nil}
+  package mutating func clearContents() {_uniqueStorage()._contents = nil}
 
   /// The volumes that the VM could write to.
-  package var volumeIds: [String] = []
+  package var volumeIds: [String] {
+    get {_storage._volumeIds}
+    set {_uniqueStorage()._volumeIds = newValue}
+  }
 
   /// The VM's service.
   package var service: String {
-    get {_service ?? String()}
-    set {_service = newValue}
+    get {_storage._service ?? String()}
+    set {_uniqueStorage()._service = newValue}
   }
   /// Returns true if `service` has been explicitly set.
-  package var hasService: Bool {self._service != nil}
+  package var hasService: Bool {_storage._service != nil}
   /// Clears the value of `service`. Subsequent reads from it will return its default value.
-  package mutating func clearService() {self._service = nil}
+  package mutating func clearService() {_uniqueStorage()._service = nil}
 
   /// The VM's place in its service or stack, which its successor takes.
   package var position: String {
-    get {_position ?? String()}
-    set {_position = newValue}
+    get {_storage._position ?? String()}
+    set {_uniqueStorage()._position = newValue}
   }
   /// Returns true if `position` has been explicitly set.
-  package var hasPosition: Bool {self._position != nil}
+  package var hasPosition: Bool {_storage._position != nil}
   /// Clears the value of `position`. Subsequent reads from it will return its default value.
-  package mutating func clearPosition() {self._position = nil}
+  package mutating func clearPosition() {_uniqueStorage()._position = nil}
+
+  /// Set for the backup of a stack, and for that of each of its VMs.
+  package var stack: Covey_V1_StackBackupPart {
+    get {_storage._stack ?? Covey_V1_StackBackupPart()}
+    set {_uniqueStorage()._stack = newValue}
+  }
+  /// Returns true if `stack` has been explicitly set.
+  package var hasStack: Bool {_storage._stack != nil}
+  /// Clears the value of `stack`. Subsequent reads from it will return its default value.
+  package mutating func clearStack() {_uniqueStorage()._stack = nil}
+
+  /// What the backup of a stack has. Absent in a list.
+  package var stackContents: Covey_V1_StackContents {
+    get {_storage._stackContents ?? Covey_V1_StackContents()}
+    set {_uniqueStorage()._stackContents = newValue}
+  }
+  /// Returns true if `stackContents` has been explicitly set.
+  package var hasStackContents: Bool {_storage._stackContents != nil}
+  /// Clears the value of `stackContents`. Subsequent reads from it will return its default value.
+  package mutating func clearStackContents() {_uniqueStorage()._stackContents = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _takenAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
-  fileprivate var _contents: Covey_V1_BackupContents? = nil
-  fileprivate var _service: String? = nil
-  fileprivate var _position: String? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+package nonisolated struct Covey_V1_StackBackupPart: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The stack's name.
+  package var name: String = String()
+
+  /// The ID of the whole stack's backup.
+  package var backup: String = String()
+
+  /// Only backups of the same series count toward a schedule's `keep`.
+  package var series: String = String()
+
+  /// `whole` or `machine`.
+  package var role: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Covey_V1_StackContents: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The ID of each VM's own backup, by its name; empty for one that has no disk.
+  package var machines: Dictionary<String,String> = [:]
+
+  package var services: [String] = []
+
+  package var volumes: [String] = []
+
+  package var networks: [String] = []
+
+  package var images: [String] = []
+
+  package var kernels: [String] = []
+
+  /// It has only their names.
+  package var secrets: [String] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
 }
 
 package nonisolated struct Covey_V1_BackupContents: Sendable {
@@ -182,6 +271,9 @@ package nonisolated struct Covey_V1_BackupContents: Sendable {
   package var rootDiskBytes: Int64 = 0
 
   package var volumes: [Covey_V1_BackupVolume] = []
+
+  /// The secrets that the VM needs. It has only their names.
+  package var secrets: [String] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -311,10 +403,10 @@ package nonisolated struct Covey_V1_CreateBackupRequest: Sendable {
 
   package var requestID: String = String()
 
-  /// The VM.
+  /// The VM or the stack.
   package var name: String = String()
 
-  /// Default: that of the VM's schedule, or the tenant's only store.
+  /// Default: that of its schedule, or the tenant's only store.
   package var store: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -331,7 +423,7 @@ package nonisolated struct Covey_V1_ScheduleBackupsRequest: Sendable {
 
   package var requestID: String = String()
 
-  /// The VM or the service.
+  /// The VM, the service or the stack.
   package var name: String = String()
 
   /// As in CreateBackupRequest.
@@ -370,6 +462,9 @@ package nonisolated struct Covey_V1_ListBackupsRequest: Sendable {
   /// Lists only the backups of the VM or service with this name, or of the VM or volume with this ID.
   /// It need not exist any more.
   package var vm: String = String()
+
+  /// Lists only the backups of this whole stack.
+  package var stack: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -455,6 +550,83 @@ package nonisolated struct Covey_V1_RestoreBackupRequest: Sendable {
   package init() {}
 }
 
+package nonisolated struct Covey_V1_RestoreStackRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var tenant: String = String()
+
+  /// The stack's name when it was backed up.
+  package var name: String = String()
+
+  /// Default: all of the tenant's stores are searched.
+  package var store: String = String()
+
+  /// Takes the newest backup that is not from after this instant. Default: the newest, or that of an unfinished restore.
+  package var at: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_at ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_at = newValue}
+  }
+  /// Returns true if `at` has been explicitly set.
+  package var hasAt: Bool {self._at != nil}
+  /// Clears the value of `at`. Subsequent reads from it will return its default value.
+  package mutating func clearAt() {self._at = nil}
+
+  /// Takes the backup with this ID instead.
+  package var backup: String = String()
+
+  /// Creates a second stack with this name, on networks of its own, without host ports and schedules.
+  package var newName: String = String()
+
+  /// The node that gets its data. Default: the called node.
+  package var node: String = String()
+
+  /// Creates everything, and starts nothing. A repeat without it starts the stack.
+  package var noStart: Bool = false
+
+  /// Leaves the VMs, services and volumes that exist as they are, instead of refusing.
+  package var keepExisting: Bool = false
+
+  /// Only checks it, and returns the notes.
+  package var dryRun: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _at: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+}
+
+package nonisolated struct Covey_V1_RestoreVolumesRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var tenant: String = String()
+
+  /// As in GetBackupRequest.
+  package var name: String = String()
+
+  package var store: String = String()
+
+  /// The node that gets the volumes. Default: that of the service's volumes, or else the called node.
+  package var node: String = String()
+
+  /// Puts them in the place of volumes with the same names, which no VM may have. Those go to the trash.
+  package var replace: Bool = false
+
+  /// Puts them in the place of the volumes that a replica of this service mounts at the same paths, and replaces it.
+  package var service: String = String()
+
+  /// The replica's number. Default: that of the VM in the backup, or else 1.
+  package var slot: Int64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 package nonisolated struct Covey_V1_VerifyBackupRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -492,7 +664,7 @@ package nonisolated struct Covey_V1_RestoreBackupResponse: @unchecked Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The current step. Absent in the last message.
+  /// The current step. Absent in the last message, and in one with the notes that precedes a stack's restore.
   package var stage: Covey_V1_OperationStage {
     get {_storage._stage ?? Covey_V1_OperationStage()}
     set {_uniqueStorage()._stage = newValue}
@@ -532,10 +704,26 @@ package nonisolated struct Covey_V1_RestoreBackupResponse: @unchecked Sendable {
   /// Clears the value of `operation`. Subsequent reads from it will return its default value.
   package mutating func clearOperation() {_uniqueStorage()._operation = nil}
 
-  /// What differs from the original VM.
+  /// What differs from the original.
   package var notes: [String] {
     get {_storage._notes}
     set {_uniqueStorage()._notes = newValue}
+  }
+
+  /// The restored stack.
+  package var stack: Covey_V1_Stack {
+    get {_storage._stack ?? Covey_V1_Stack()}
+    set {_uniqueStorage()._stack = newValue}
+  }
+  /// Returns true if `stack` has been explicitly set.
+  package var hasStack: Bool {_storage._stack != nil}
+  /// Clears the value of `stack`. Subsequent reads from it will return its default value.
+  package mutating func clearStack() {_uniqueStorage()._stack = nil}
+
+  /// The restored volumes, after RestoreVolumes.
+  package var volumes: [Covey_V1_Volume] {
+    get {_storage._volumes}
+    set {_uniqueStorage()._volumes = newValue}
   }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -660,7 +848,168 @@ nonisolated extension Covey_V1_BackupStoreStatus: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Covey_V1_Backup: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Backup"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}store\0\u{1}vm\0\u{3}vm_id\0\u{1}tenant\0\u{3}taken_at\0\u{3}size_bytes\0\u{1}scheduled\0\u{1}contents\0\u{3}volume_ids\0\u{1}service\0\u{1}position\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}store\0\u{1}vm\0\u{3}vm_id\0\u{1}tenant\0\u{3}taken_at\0\u{3}size_bytes\0\u{1}scheduled\0\u{1}contents\0\u{3}volume_ids\0\u{1}service\0\u{1}position\0\u{1}stack\0\u{3}stack_contents\0")
+
+  fileprivate class _StorageClass {
+    var _id: String = String()
+    var _store: String = String()
+    var _vm: String = String()
+    var _vmID: String = String()
+    var _tenant: String = String()
+    var _takenAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+    var _sizeBytes: Int64 = 0
+    var _scheduled: Bool = false
+    var _contents: Covey_V1_BackupContents? = nil
+    var _volumeIds: [String] = []
+    var _service: String? = nil
+    var _position: String? = nil
+    var _stack: Covey_V1_StackBackupPart? = nil
+    var _stackContents: Covey_V1_StackContents? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _id = source._id
+      _store = source._store
+      _vm = source._vm
+      _vmID = source._vmID
+      _tenant = source._tenant
+      _takenAt = source._takenAt
+      _sizeBytes = source._sizeBytes
+      _scheduled = source._scheduled
+      _contents = source._contents
+      _volumeIds = source._volumeIds
+      _service = source._service
+      _position = source._position
+      _stack = source._stack
+      _stackContents = source._stackContents
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._id) }()
+        case 2: try { try decoder.decodeSingularStringField(value: &_storage._store) }()
+        case 3: try { try decoder.decodeSingularStringField(value: &_storage._vm) }()
+        case 4: try { try decoder.decodeSingularStringField(value: &_storage._vmID) }()
+        case 5: try { try decoder.decodeSingularStringField(value: &_storage._tenant) }()
+        case 6: try { try decoder.decodeSingularMessageField(value: &_storage._takenAt) }()
+        case 7: try { try decoder.decodeSingularInt64Field(value: &_storage._sizeBytes) }()
+        case 8: try { try decoder.decodeSingularBoolField(value: &_storage._scheduled) }()
+        case 9: try { try decoder.decodeSingularMessageField(value: &_storage._contents) }()
+        case 10: try { try decoder.decodeRepeatedStringField(value: &_storage._volumeIds) }()
+        case 11: try { try decoder.decodeSingularStringField(value: &_storage._service) }()
+        case 12: try { try decoder.decodeSingularStringField(value: &_storage._position) }()
+        case 13: try { try decoder.decodeSingularMessageField(value: &_storage._stack) }()
+        case 14: try { try decoder.decodeSingularMessageField(value: &_storage._stackContents) }()
+        default: break
+        }
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._id.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._id, fieldNumber: 1)
+      }
+      if !_storage._store.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._store, fieldNumber: 2)
+      }
+      if !_storage._vm.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._vm, fieldNumber: 3)
+      }
+      if !_storage._vmID.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._vmID, fieldNumber: 4)
+      }
+      if !_storage._tenant.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._tenant, fieldNumber: 5)
+      }
+      try { if let v = _storage._takenAt {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
+      } }()
+      if _storage._sizeBytes != 0 {
+        try visitor.visitSingularInt64Field(value: _storage._sizeBytes, fieldNumber: 7)
+      }
+      if _storage._scheduled != false {
+        try visitor.visitSingularBoolField(value: _storage._scheduled, fieldNumber: 8)
+      }
+      try { if let v = _storage._contents {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
+      } }()
+      if !_storage._volumeIds.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._volumeIds, fieldNumber: 10)
+      }
+      try { if let v = _storage._service {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 11)
+      } }()
+      try { if let v = _storage._position {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 12)
+      } }()
+      try { if let v = _storage._stack {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 13)
+      } }()
+      try { if let v = _storage._stackContents {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 14)
+      } }()
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_Backup, rhs: Covey_V1_Backup) -> Bool {
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._id != rhs_storage._id {return false}
+        if _storage._store != rhs_storage._store {return false}
+        if _storage._vm != rhs_storage._vm {return false}
+        if _storage._vmID != rhs_storage._vmID {return false}
+        if _storage._tenant != rhs_storage._tenant {return false}
+        if _storage._takenAt != rhs_storage._takenAt {return false}
+        if _storage._sizeBytes != rhs_storage._sizeBytes {return false}
+        if _storage._scheduled != rhs_storage._scheduled {return false}
+        if _storage._contents != rhs_storage._contents {return false}
+        if _storage._volumeIds != rhs_storage._volumeIds {return false}
+        if _storage._service != rhs_storage._service {return false}
+        if _storage._position != rhs_storage._position {return false}
+        if _storage._stack != rhs_storage._stack {return false}
+        if _storage._stackContents != rhs_storage._stackContents {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_StackBackupPart: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".StackBackupPart"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}backup\0\u{1}series\0\u{1}role\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -668,80 +1017,96 @@ nonisolated extension Covey_V1_Backup: SwiftProtobuf.Message, SwiftProtobuf._Mes
       // allocates stack space for every case branch when no optimizations are
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.id) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self.store) }()
-      case 3: try { try decoder.decodeSingularStringField(value: &self.vm) }()
-      case 4: try { try decoder.decodeSingularStringField(value: &self.vmID) }()
-      case 5: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
-      case 6: try { try decoder.decodeSingularMessageField(value: &self._takenAt) }()
-      case 7: try { try decoder.decodeSingularInt64Field(value: &self.sizeBytes) }()
-      case 8: try { try decoder.decodeSingularBoolField(value: &self.scheduled) }()
-      case 9: try { try decoder.decodeSingularMessageField(value: &self._contents) }()
-      case 10: try { try decoder.decodeRepeatedStringField(value: &self.volumeIds) }()
-      case 11: try { try decoder.decodeSingularStringField(value: &self._service) }()
-      case 12: try { try decoder.decodeSingularStringField(value: &self._position) }()
+      case 1: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.backup) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.series) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.role) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.id.isEmpty {
-      try visitor.visitSingularStringField(value: self.id, fieldNumber: 1)
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 1)
     }
-    if !self.store.isEmpty {
-      try visitor.visitSingularStringField(value: self.store, fieldNumber: 2)
+    if !self.backup.isEmpty {
+      try visitor.visitSingularStringField(value: self.backup, fieldNumber: 2)
     }
-    if !self.vm.isEmpty {
-      try visitor.visitSingularStringField(value: self.vm, fieldNumber: 3)
+    if !self.series.isEmpty {
+      try visitor.visitSingularStringField(value: self.series, fieldNumber: 3)
     }
-    if !self.vmID.isEmpty {
-      try visitor.visitSingularStringField(value: self.vmID, fieldNumber: 4)
+    if !self.role.isEmpty {
+      try visitor.visitSingularStringField(value: self.role, fieldNumber: 4)
     }
-    if !self.tenant.isEmpty {
-      try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 5)
-    }
-    try { if let v = self._takenAt {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
-    } }()
-    if self.sizeBytes != 0 {
-      try visitor.visitSingularInt64Field(value: self.sizeBytes, fieldNumber: 7)
-    }
-    if self.scheduled != false {
-      try visitor.visitSingularBoolField(value: self.scheduled, fieldNumber: 8)
-    }
-    try { if let v = self._contents {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
-    } }()
-    if !self.volumeIds.isEmpty {
-      try visitor.visitRepeatedStringField(value: self.volumeIds, fieldNumber: 10)
-    }
-    try { if let v = self._service {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 11)
-    } }()
-    try { if let v = self._position {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 12)
-    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
-  package static func ==(lhs: Covey_V1_Backup, rhs: Covey_V1_Backup) -> Bool {
-    if lhs.id != rhs.id {return false}
-    if lhs.store != rhs.store {return false}
-    if lhs.vm != rhs.vm {return false}
-    if lhs.vmID != rhs.vmID {return false}
-    if lhs.tenant != rhs.tenant {return false}
-    if lhs._takenAt != rhs._takenAt {return false}
-    if lhs.sizeBytes != rhs.sizeBytes {return false}
-    if lhs.scheduled != rhs.scheduled {return false}
-    if lhs._contents != rhs._contents {return false}
-    if lhs.volumeIds != rhs.volumeIds {return false}
-    if lhs._service != rhs._service {return false}
-    if lhs._position != rhs._position {return false}
+  package static func ==(lhs: Covey_V1_StackBackupPart, rhs: Covey_V1_StackBackupPart) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs.backup != rhs.backup {return false}
+    if lhs.series != rhs.series {return false}
+    if lhs.role != rhs.role {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_StackContents: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".StackContents"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}machines\0\u{1}services\0\u{1}volumes\0\u{1}networks\0\u{1}images\0\u{1}kernels\0\u{1}secrets\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.machines) }()
+      case 2: try { try decoder.decodeRepeatedStringField(value: &self.services) }()
+      case 3: try { try decoder.decodeRepeatedStringField(value: &self.volumes) }()
+      case 4: try { try decoder.decodeRepeatedStringField(value: &self.networks) }()
+      case 5: try { try decoder.decodeRepeatedStringField(value: &self.images) }()
+      case 6: try { try decoder.decodeRepeatedStringField(value: &self.kernels) }()
+      case 7: try { try decoder.decodeRepeatedStringField(value: &self.secrets) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.machines.isEmpty {
+      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.machines, fieldNumber: 1)
+    }
+    if !self.services.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.services, fieldNumber: 2)
+    }
+    if !self.volumes.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.volumes, fieldNumber: 3)
+    }
+    if !self.networks.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.networks, fieldNumber: 4)
+    }
+    if !self.images.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.images, fieldNumber: 5)
+    }
+    if !self.kernels.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.kernels, fieldNumber: 6)
+    }
+    if !self.secrets.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.secrets, fieldNumber: 7)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_StackContents, rhs: Covey_V1_StackContents) -> Bool {
+    if lhs.machines != rhs.machines {return false}
+    if lhs.services != rhs.services {return false}
+    if lhs.volumes != rhs.volumes {return false}
+    if lhs.networks != rhs.networks {return false}
+    if lhs.images != rhs.images {return false}
+    if lhs.kernels != rhs.kernels {return false}
+    if lhs.secrets != rhs.secrets {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -749,7 +1114,7 @@ nonisolated extension Covey_V1_Backup: SwiftProtobuf.Message, SwiftProtobuf._Mes
 
 nonisolated extension Covey_V1_BackupContents: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".BackupContents"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}image\0\u{1}kernel\0\u{3}root_disk_bytes\0\u{1}volumes\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}image\0\u{1}kernel\0\u{3}root_disk_bytes\0\u{1}volumes\0\u{1}secrets\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -761,6 +1126,7 @@ nonisolated extension Covey_V1_BackupContents: SwiftProtobuf.Message, SwiftProto
       case 2: try { try decoder.decodeSingularStringField(value: &self.kernel) }()
       case 3: try { try decoder.decodeSingularInt64Field(value: &self.rootDiskBytes) }()
       case 4: try { try decoder.decodeRepeatedMessageField(value: &self.volumes) }()
+      case 5: try { try decoder.decodeRepeatedStringField(value: &self.secrets) }()
       default: break
       }
     }
@@ -779,6 +1145,9 @@ nonisolated extension Covey_V1_BackupContents: SwiftProtobuf.Message, SwiftProto
     if !self.volumes.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.volumes, fieldNumber: 4)
     }
+    if !self.secrets.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.secrets, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -787,6 +1156,7 @@ nonisolated extension Covey_V1_BackupContents: SwiftProtobuf.Message, SwiftProto
     if lhs.kernel != rhs.kernel {return false}
     if lhs.rootDiskBytes != rhs.rootDiskBytes {return false}
     if lhs.volumes != rhs.volumes {return false}
+    if lhs.secrets != rhs.secrets {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1157,7 +1527,7 @@ nonisolated extension Covey_V1_ScheduleBackupsRequest: SwiftProtobuf.Message, Sw
 
 nonisolated extension Covey_V1_ListBackupsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ListBackupsRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}store\0\u{1}vm\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}store\0\u{1}vm\0\u{1}stack\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1168,6 +1538,7 @@ nonisolated extension Covey_V1_ListBackupsRequest: SwiftProtobuf.Message, SwiftP
       case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
       case 2: try { try decoder.decodeSingularStringField(value: &self.store) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.vm) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.stack) }()
       default: break
       }
     }
@@ -1183,6 +1554,9 @@ nonisolated extension Covey_V1_ListBackupsRequest: SwiftProtobuf.Message, SwiftP
     if !self.vm.isEmpty {
       try visitor.visitSingularStringField(value: self.vm, fieldNumber: 3)
     }
+    if !self.stack.isEmpty {
+      try visitor.visitSingularStringField(value: self.stack, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1190,6 +1564,7 @@ nonisolated extension Covey_V1_ListBackupsRequest: SwiftProtobuf.Message, SwiftP
     if lhs.tenant != rhs.tenant {return false}
     if lhs.store != rhs.store {return false}
     if lhs.vm != rhs.vm {return false}
+    if lhs.stack != rhs.stack {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1370,6 +1745,145 @@ nonisolated extension Covey_V1_RestoreBackupRequest: SwiftProtobuf.Message, Swif
   }
 }
 
+nonisolated extension Covey_V1_RestoreStackRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".RestoreStackRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0\u{1}store\0\u{1}at\0\u{1}backup\0\u{3}new_name\0\u{1}node\0\u{3}no_start\0\u{3}keep_existing\0\u{3}dry_run\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.store) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._at) }()
+      case 5: try { try decoder.decodeSingularStringField(value: &self.backup) }()
+      case 6: try { try decoder.decodeSingularStringField(value: &self.newName) }()
+      case 7: try { try decoder.decodeSingularStringField(value: &self.node) }()
+      case 8: try { try decoder.decodeSingularBoolField(value: &self.noStart) }()
+      case 9: try { try decoder.decodeSingularBoolField(value: &self.keepExisting) }()
+      case 10: try { try decoder.decodeSingularBoolField(value: &self.dryRun) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.tenant.isEmpty {
+      try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 1)
+    }
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 2)
+    }
+    if !self.store.isEmpty {
+      try visitor.visitSingularStringField(value: self.store, fieldNumber: 3)
+    }
+    try { if let v = self._at {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
+    if !self.backup.isEmpty {
+      try visitor.visitSingularStringField(value: self.backup, fieldNumber: 5)
+    }
+    if !self.newName.isEmpty {
+      try visitor.visitSingularStringField(value: self.newName, fieldNumber: 6)
+    }
+    if !self.node.isEmpty {
+      try visitor.visitSingularStringField(value: self.node, fieldNumber: 7)
+    }
+    if self.noStart != false {
+      try visitor.visitSingularBoolField(value: self.noStart, fieldNumber: 8)
+    }
+    if self.keepExisting != false {
+      try visitor.visitSingularBoolField(value: self.keepExisting, fieldNumber: 9)
+    }
+    if self.dryRun != false {
+      try visitor.visitSingularBoolField(value: self.dryRun, fieldNumber: 10)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_RestoreStackRequest, rhs: Covey_V1_RestoreStackRequest) -> Bool {
+    if lhs.tenant != rhs.tenant {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs.store != rhs.store {return false}
+    if lhs._at != rhs._at {return false}
+    if lhs.backup != rhs.backup {return false}
+    if lhs.newName != rhs.newName {return false}
+    if lhs.node != rhs.node {return false}
+    if lhs.noStart != rhs.noStart {return false}
+    if lhs.keepExisting != rhs.keepExisting {return false}
+    if lhs.dryRun != rhs.dryRun {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_RestoreVolumesRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".RestoreVolumesRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0\u{1}store\0\u{1}node\0\u{1}replace\0\u{1}service\0\u{1}slot\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.store) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.node) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.replace) }()
+      case 6: try { try decoder.decodeSingularStringField(value: &self.service) }()
+      case 7: try { try decoder.decodeSingularInt64Field(value: &self.slot) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.tenant.isEmpty {
+      try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 1)
+    }
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 2)
+    }
+    if !self.store.isEmpty {
+      try visitor.visitSingularStringField(value: self.store, fieldNumber: 3)
+    }
+    if !self.node.isEmpty {
+      try visitor.visitSingularStringField(value: self.node, fieldNumber: 4)
+    }
+    if self.replace != false {
+      try visitor.visitSingularBoolField(value: self.replace, fieldNumber: 5)
+    }
+    if !self.service.isEmpty {
+      try visitor.visitSingularStringField(value: self.service, fieldNumber: 6)
+    }
+    if self.slot != 0 {
+      try visitor.visitSingularInt64Field(value: self.slot, fieldNumber: 7)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_RestoreVolumesRequest, rhs: Covey_V1_RestoreVolumesRequest) -> Bool {
+    if lhs.tenant != rhs.tenant {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs.store != rhs.store {return false}
+    if lhs.node != rhs.node {return false}
+    if lhs.replace != rhs.replace {return false}
+    if lhs.service != rhs.service {return false}
+    if lhs.slot != rhs.slot {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
 nonisolated extension Covey_V1_VerifyBackupRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".VerifyBackupRequest"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0\u{1}store\0\u{1}node\0\u{1}timeout\0")
@@ -1426,7 +1940,7 @@ nonisolated extension Covey_V1_VerifyBackupRequest: SwiftProtobuf.Message, Swift
 
 nonisolated extension Covey_V1_RestoreBackupResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RestoreBackupResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}stage\0\u{1}backup\0\u{3}virtual_machine\0\u{1}operation\0\u{1}notes\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}stage\0\u{1}backup\0\u{3}virtual_machine\0\u{1}operation\0\u{1}notes\0\u{1}stack\0\u{1}volumes\0")
 
   fileprivate class _StorageClass {
     var _stage: Covey_V1_OperationStage? = nil
@@ -1434,6 +1948,8 @@ nonisolated extension Covey_V1_RestoreBackupResponse: SwiftProtobuf.Message, Swi
     var _virtualMachine: Covey_V1_VirtualMachine? = nil
     var _operation: Covey_V1_Operation? = nil
     var _notes: [String] = []
+    var _stack: Covey_V1_Stack? = nil
+    var _volumes: [Covey_V1_Volume] = []
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1449,6 +1965,8 @@ nonisolated extension Covey_V1_RestoreBackupResponse: SwiftProtobuf.Message, Swi
       _virtualMachine = source._virtualMachine
       _operation = source._operation
       _notes = source._notes
+      _stack = source._stack
+      _volumes = source._volumes
     }
   }
 
@@ -1472,6 +1990,8 @@ nonisolated extension Covey_V1_RestoreBackupResponse: SwiftProtobuf.Message, Swi
         case 3: try { try decoder.decodeSingularMessageField(value: &_storage._virtualMachine) }()
         case 4: try { try decoder.decodeSingularMessageField(value: &_storage._operation) }()
         case 5: try { try decoder.decodeRepeatedStringField(value: &_storage._notes) }()
+        case 6: try { try decoder.decodeSingularMessageField(value: &_storage._stack) }()
+        case 7: try { try decoder.decodeRepeatedMessageField(value: &_storage._volumes) }()
         default: break
         }
       }
@@ -1499,6 +2019,12 @@ nonisolated extension Covey_V1_RestoreBackupResponse: SwiftProtobuf.Message, Swi
       if !_storage._notes.isEmpty {
         try visitor.visitRepeatedStringField(value: _storage._notes, fieldNumber: 5)
       }
+      try { if let v = _storage._stack {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
+      } }()
+      if !_storage._volumes.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._volumes, fieldNumber: 7)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1513,6 +2039,8 @@ nonisolated extension Covey_V1_RestoreBackupResponse: SwiftProtobuf.Message, Swi
         if _storage._virtualMachine != rhs_storage._virtualMachine {return false}
         if _storage._operation != rhs_storage._operation {return false}
         if _storage._notes != rhs_storage._notes {return false}
+        if _storage._stack != rhs_storage._stack {return false}
+        if _storage._volumes != rhs_storage._volumes {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -467,6 +467,16 @@ package nonisolated struct Covey_V1_UpdateServiceRequest: @unchecked Sendable {
     set {_uniqueStorage()._dryRun = newValue}
   }
 
+  /// Changes any options by their keys in a stack file, after `vm` and before the other changes.
+  package var patch: Covey_V1_MachinePatch {
+    get {_storage._patch ?? Covey_V1_MachinePatch()}
+    set {_uniqueStorage()._patch = newValue}
+  }
+  /// Returns true if `patch` has been explicitly set.
+  package var hasPatch: Bool {_storage._patch != nil}
+  /// Clears the value of `patch`. Subsequent reads from it will return its default value.
+  package mutating func clearPatch() {_uniqueStorage()._patch = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1084,7 +1094,7 @@ nonisolated extension Covey_V1_ListServicesResponse: SwiftProtobuf.Message, Swif
 
 nonisolated extension Covey_V1_UpdateServiceRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".UpdateServiceRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}settings\0\u{1}vm\0\u{1}image\0\u{1}command\0\u{1}ready\0\u{3}ready_probe\0\u{1}files\0\u{1}change\0\u{1}force\0\u{3}dry_run\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}settings\0\u{1}vm\0\u{1}image\0\u{1}command\0\u{1}ready\0\u{3}ready_probe\0\u{1}files\0\u{1}change\0\u{1}force\0\u{3}dry_run\0\u{1}patch\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -1100,6 +1110,7 @@ nonisolated extension Covey_V1_UpdateServiceRequest: SwiftProtobuf.Message, Swif
     var _change: Covey_V1_UpdateVirtualMachineRequest? = nil
     var _force: Bool = false
     var _dryRun: Bool = false
+    var _patch: Covey_V1_MachinePatch? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1123,6 +1134,7 @@ nonisolated extension Covey_V1_UpdateServiceRequest: SwiftProtobuf.Message, Swif
       _change = source._change
       _force = source._force
       _dryRun = source._dryRun
+      _patch = source._patch
     }
   }
 
@@ -1154,6 +1166,7 @@ nonisolated extension Covey_V1_UpdateServiceRequest: SwiftProtobuf.Message, Swif
         case 11: try { try decoder.decodeSingularMessageField(value: &_storage._change) }()
         case 12: try { try decoder.decodeSingularBoolField(value: &_storage._force) }()
         case 13: try { try decoder.decodeSingularBoolField(value: &_storage._dryRun) }()
+        case 14: try { try decoder.decodeSingularMessageField(value: &_storage._patch) }()
         default: break
         }
       }
@@ -1205,6 +1218,9 @@ nonisolated extension Covey_V1_UpdateServiceRequest: SwiftProtobuf.Message, Swif
       if _storage._dryRun != false {
         try visitor.visitSingularBoolField(value: _storage._dryRun, fieldNumber: 13)
       }
+      try { if let v = _storage._patch {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 14)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1227,6 +1243,7 @@ nonisolated extension Covey_V1_UpdateServiceRequest: SwiftProtobuf.Message, Swif
         if _storage._change != rhs_storage._change {return false}
         if _storage._force != rhs_storage._force {return false}
         if _storage._dryRun != rhs_storage._dryRun {return false}
+        if _storage._patch != rhs_storage._patch {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -295,6 +295,19 @@ package enum Covey_V1_VirtualMachines: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "Replace" metadata.
+        package enum Replace: Sendable {
+            /// Request type for "Replace".
+            package typealias Input = Covey_V1_ReplaceVirtualMachineRequest
+            /// Response type for "Replace".
+            package typealias Output = Covey_V1_VirtualMachineMutation
+            /// Descriptor for "Replace".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.VirtualMachines"),
+                method: "Replace",
+                type: .unary
+            )
+        }
         /// Namespace for "Pause" metadata.
         package enum Pause: Sendable {
             /// Request type for "Pause".
@@ -396,6 +409,7 @@ package enum Covey_V1_VirtualMachines: Sendable {
             Rename.descriptor,
             SignalExec.descriptor,
             Clone.descriptor,
+            Replace.descriptor,
             Pause.descriptor,
             Resume.descriptor,
             Suspend.descriptor,
@@ -807,6 +821,25 @@ extension Covey_V1_VirtualMachines {
         /// - Returns: A streaming response of `Covey_V1_VirtualMachineMutation` messages.
         func clone(
             request: GRPCCore.StreamingServerRequest<Covey_V1_CloneVirtualMachineRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VirtualMachineMutation>
+
+        /// Handle the "Replace" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stops and deletes a VM, and creates it again from its image with some options changed. It changes nothing unless
+        /// > the new VM can start.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_ReplaceVirtualMachineRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_VirtualMachineMutation` messages.
+        func replace(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_ReplaceVirtualMachineRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VirtualMachineMutation>
 
@@ -1306,6 +1339,25 @@ extension Covey_V1_VirtualMachines {
         /// - Returns: A response containing a single `Covey_V1_VirtualMachineMutation` message.
         func clone(
             request: GRPCCore.ServerRequest<Covey_V1_CloneVirtualMachineRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_VirtualMachineMutation>
+
+        /// Handle the "Replace" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stops and deletes a VM, and creates it again from its image with some options changed. It changes nothing unless
+        /// > the new VM can start.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ReplaceVirtualMachineRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_VirtualMachineMutation` message.
+        func replace(
+            request: GRPCCore.ServerRequest<Covey_V1_ReplaceVirtualMachineRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_VirtualMachineMutation>
 
@@ -1810,6 +1862,25 @@ extension Covey_V1_VirtualMachines {
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_VirtualMachineMutation
 
+        /// Handle the "Replace" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stops and deletes a VM, and creates it again from its image with some options changed. It changes nothing unless
+        /// > the new VM can start.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_ReplaceVirtualMachineRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_VirtualMachineMutation` to respond with.
+        func replace(
+            request: Covey_V1_ReplaceVirtualMachineRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_VirtualMachineMutation
+
         /// Handle the "Pause" method.
         ///
         /// > Source IDL Documentation:
@@ -2156,6 +2227,17 @@ extension Covey_V1_VirtualMachines.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Covey_V1_VirtualMachines.Method.Replace.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ReplaceVirtualMachineRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_VirtualMachineMutation>(),
+            handler: { request, context in
+                try await self.replace(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Covey_V1_VirtualMachines.Method.Pause.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_PauseVirtualMachineRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_VirtualMachineMutation>(),
@@ -2430,6 +2512,17 @@ extension Covey_V1_VirtualMachines.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VirtualMachineMutation> {
         let response = try await self.clone(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func replace(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_ReplaceVirtualMachineRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VirtualMachineMutation> {
+        let response = try await self.replace(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -2788,6 +2881,19 @@ extension Covey_V1_VirtualMachines.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_VirtualMachineMutation> {
         return GRPCCore.ServerResponse<Covey_V1_VirtualMachineMutation>(
             message: try await self.clone(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func replace(
+        request: GRPCCore.ServerRequest<Covey_V1_ReplaceVirtualMachineRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_VirtualMachineMutation> {
+        return GRPCCore.ServerResponse<Covey_V1_VirtualMachineMutation>(
+            message: try await self.replace(
                 request: request.message,
                 context: context
             ),
@@ -3365,6 +3471,30 @@ extension Covey_V1_VirtualMachines {
         func clone<Result>(
             request: GRPCCore.ClientRequest<Covey_V1_CloneVirtualMachineRequest>,
             serializer: some GRPCCore.MessageSerializer<Covey_V1_CloneVirtualMachineRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_VirtualMachineMutation>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_VirtualMachineMutation>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Replace" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stops and deletes a VM, and creates it again from its image with some options changed. It changes nothing unless
+        /// > the new VM can start.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ReplaceVirtualMachineRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ReplaceVirtualMachineRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_VirtualMachineMutation` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func replace<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ReplaceVirtualMachineRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ReplaceVirtualMachineRequest>,
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_VirtualMachineMutation>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_VirtualMachineMutation>) async throws -> Result
@@ -4235,6 +4365,41 @@ extension Covey_V1_VirtualMachines {
             )
         }
 
+        /// Call the "Replace" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stops and deletes a VM, and creates it again from its image with some options changed. It changes nothing unless
+        /// > the new VM can start.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ReplaceVirtualMachineRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ReplaceVirtualMachineRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_VirtualMachineMutation` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func replace<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ReplaceVirtualMachineRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ReplaceVirtualMachineRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_VirtualMachineMutation>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_VirtualMachineMutation>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_VirtualMachines.Method.Replace.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "Pause" method.
         ///
         /// > Source IDL Documentation:
@@ -5039,6 +5204,36 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
         try await self.clone(
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_CloneVirtualMachineRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_VirtualMachineMutation>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Replace" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Stops and deletes a VM, and creates it again from its image with some options changed. It changes nothing unless
+    /// > the new VM can start.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_ReplaceVirtualMachineRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func replace<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_ReplaceVirtualMachineRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_VirtualMachineMutation>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.replace(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ReplaceVirtualMachineRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_VirtualMachineMutation>(),
             options: options,
             onResponse: handleResponse
@@ -5904,6 +6099,40 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
             metadata: metadata
         )
         return try await self.clone(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Replace" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Stops and deletes a VM, and creates it again from its image with some options changed. It changes nothing unless
+    /// > the new VM can start.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func replace<Result>(
+        _ message: Covey_V1_ReplaceVirtualMachineRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_VirtualMachineMutation>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_ReplaceVirtualMachineRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.replace(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -86,7 +86,7 @@ package struct BackupClient: ServiceClient {
         }
     }
 
-    private func scheduleRequest(_ name: String, _ store: String, _ every: Duration?, _ keep: Int)
+    func scheduleRequest(_ name: String, _ store: String, _ every: Duration?, _ keep: Int)
         -> Covey_V1_ScheduleBackupsRequest
     {
         .with {
@@ -100,13 +100,14 @@ package struct BackupClient: ServiceClient {
     }
 
     /// The backups of a VM, or of all (empty), and why some stores could not be read.
-    package func list(of machine: String = "", in store: String = "") async throws -> (
+    package func list(of machine: String = "", stack: String = "", in store: String = "") async throws -> (
         backups: [Backup], errors: [CoveyError]
     ) {
         let request = Covey_V1_ListBackupsRequest.with {
             $0.tenant = tenant
             $0.store = store
             $0.vm = machine
+            $0.stack = stack
         }
         let response = try await client.repeatable { try await rpc.list(request, options: streamOptions) }
         return (try response.items.map { try Backup($0) }, try response.errors.map { try CoveyError($0) })
@@ -151,6 +152,26 @@ package struct BackupClient: ServiceClient {
             start: result.hasOperation ? try Operation(result.operation) : nil, notes: result.notes)
     }
 
+    /// - Parameter service: Not empty puts them in the place of those of a replica; a `slot` of 0 is the backup's.
+    package func restoreVolumes(
+        _ id: String, in store: String, on node: String, replace: Bool, service: String, slot: Int,
+        progress: @escaping Progress
+    ) async throws -> (volumes: [Volume], notes: [String]) {
+        let request = Covey_V1_RestoreVolumesRequest.with {
+            $0.tenant = tenant
+            $0.name = id
+            $0.store = store
+            $0.node = node
+            $0.replace = replace
+            $0.service = service
+            $0.slot = Int64(slot)
+        }
+        let result = try await client.once {
+            try await rpc.restoreVolumes(request, options: streamOptions) { try await Self.result(of: $0, progress) }
+        }
+        return (try result.volumes.map { try Volume($0) }, result.notes)
+    }
+
     package func verify(
         _ id: String, in store: String, on node: String, within limit: Duration?, progress: @escaping Progress
     ) async throws -> Backup {
@@ -167,12 +188,14 @@ package struct BackupClient: ServiceClient {
         return try Backup(result.backup)
     }
 
-    private static func result(
-        of response: StreamingClientResponse<Covey_V1_RestoreBackupResponse>, _ progress: Progress
+    /// - Parameter notes: Gets those that precede the work.
+    static func result(
+        of response: StreamingClientResponse<Covey_V1_RestoreBackupResponse>, _ progress: Progress,
+        notes: ([String]) -> Void = { _ in }
     ) async throws -> Covey_V1_RestoreBackupResponse {
         for try await message in response.messages {
             if message.hasBackup { return message }
-            progress(try OperationStage(message.stage))
+            if message.hasStage { progress(try OperationStage(message.stage)) } else { notes(message.notes) }
         }
         throw CoveyError(.unavailable, "the restore was interrupted")
     }

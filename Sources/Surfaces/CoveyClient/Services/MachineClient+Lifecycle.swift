@@ -144,6 +144,28 @@ extension MachineClient {
                 left: answer.left)
         }
     }
+
+    /// Deletes a VM, and creates it again with some options changed.
+    ///
+    /// - Parameter revision: The VM's revision that the patch was made for.
+    package func replace(_ name: String, _ patch: MachinePatch, revision: Int64?, dryRun: Bool) async throws
+        -> Mutation<VirtualMachine>
+    {
+        let request = Covey_V1_ReplaceVirtualMachineRequest.with {
+            $0.tenant = tenant
+            $0.requestID = CoveyClient.requestID()
+            $0.name = name
+            $0.patch = Covey_V1_MachinePatch(patch)
+            $0.dryRun = dryRun
+            if let revision { $0.expectedRevision = revision }
+        }
+        return try await client.once {
+            let answer = try await rpc.replace(request, options: streamOptions)
+            return Mutation(
+                subject: try VirtualMachine(answer.virtualMachine),
+                operation: answer.hasOperation ? try Operation(answer.operation) : nil)
+        }
+    }
 }
 
 /// Copies that were asked of a machine that runs.

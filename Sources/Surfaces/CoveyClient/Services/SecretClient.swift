@@ -58,13 +58,15 @@ package struct SecretClient: ServiceClient {
         }
     }
 
-    package func delete(_ name: String) async throws {
+    /// Returns what cannot start without it.
+    @discardableResult
+    package func delete(_ name: String) async throws -> [ResourceReference] {
         let request = Covey_V1_DeleteSecretRequest.with {
             $0.tenant = tenant
             $0.requestID = CoveyClient.requestID()
             $0.name = name
         }
-        _ = try await client.repeatable { try await rpc.delete(request, options: options) }
+        return try await client.repeatable { try await rpc.delete(request, options: options) }.users.map { .init($0) }
     }
 
     package func rotateKey() async throws -> KeyRotation {

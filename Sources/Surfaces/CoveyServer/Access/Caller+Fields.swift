@@ -67,7 +67,7 @@ extension Caller {
             case .buildImage, .deleteImage: .init(.image, .delete)
             case .importKernel, .deleteKernel: .init(.kernel, .delete)
             case .createVolume, .deleteVolume: .init(.volume, .delete)
-            case .backUpMachine: .init(.backup, .create)
+            case .backUpMachine, .backUpStack: .init(.backup, .create)
             case .resizeVolume: .init(.volume, .change)
             case .snapshotMachine, .deleteSnapshot: .init(.snapshot, .delete)
             }

@@ -50,7 +50,7 @@ struct BackupCatalog: Sendable {
     func find(_ reference: String, in store: String) async throws -> Found {
         guard !reference.isEmpty else { throw CoveyError(.invalid, "the request does not specify a backup") }
         let (all, errors) = try await list(in: store)
-        let matches = all.filter { found in
+        let matches = all.filter { $0.stored.backup.stack?.role != .data }.filter { found in
             let id = "\(found.stored.backup.id)"
             return reference.count >= Self.shortestReference && (id.hasPrefix(reference) || id.hasSuffix(reference))
         }
@@ -63,6 +63,52 @@ struct BackupCatalog: Sendable {
                 resource: ResourceReference("backup", reference))
         }
         return match
+    }
+
+    /// The newest backup of a whole stack, up to an instant. The tenant's own come before those of others.
+    func newest(ofStack name: String, at limit: Timestamp?, in store: String) async throws -> Found {
+        let (all, errors) = try await list(in: store)
+        var wholes = all.filter { $0.stored.backup.isOfWholeStack && $0.stored.backup.stack?.name == name }
+        let owners = Set(wholes.map(\.stored.backup.tenant))
+        if owners.contains("\(tenant)") { wholes.removeAll { $0.stored.backup.tenant != "\(tenant)" } }
+        let choose = "choose one by its ID: covey backup ls --stack \(name)"
+        guard let oldest = wholes.first else {
+            throw errors.first
+                ?? CoveyError(.notFound, "there is no backup of stack \(name)", remedy: "list all: covey backup ls")
+        }
+        // The newest may be among those that cannot be read.
+        if var error = errors.first {
+            error.remedy = choose
+            throw error
+        }
+        guard owners.contains("\(tenant)") || owners.count == 1 else {
+            throw CoveyError(.conflict, "several tenants have backups of a stack \(name)", remedy: choose)
+        }
+        // A list shows whole seconds.
+        let end = limit?.advanced(by: .milliseconds(999))
+        guard let found = wholes.last(where: { $0.stored.backup.takenAt <= end ?? $0.stored.backup.takenAt }) else {
+            throw CoveyError(
+                .notFound, "the oldest backup of stack \(name) is from \(oldest.stored.backup.takenAt)", remedy: choose)
+        }
+        return found
+    }
+
+    /// A stack's backup and its parts, also the incomplete ones.
+    func parts(of whole: Found) async throws -> [StoredBackup] {
+        try await gateway.engine.list(whole.access).backups.withParts(of: [whole.stored.backup.id])
+            .filter { $0.backup.tenant == whole.stored.backup.tenant }
+    }
+
+    /// Errors: ``ErrorCode/invalid`` for the backup of a whole stack.
+    func machineManifest(of found: Found) async throws -> BackupManifest {
+        let backup = found.stored.backup
+        guard backup.isOfMachine else {
+            throw CoveyError(
+                .invalid, "backup \(backup.id) is of the whole stack \(backup.stack?.name ?? "")",
+                remedy: "covey backup inspect \(backup.id) shows the backup of each of its VMs",
+                resource: ResourceReference("stack", backup.stack?.name ?? ""))
+        }
+        return try await gateway.engine.manifest(BackupManifest.self, of: found.stored, in: found.access)
     }
 
     private func isVisible(_ backup: Backup) -> Bool {

@@ -12,110 +12,63 @@ internal import SwiftProtobuf
 /// nothing of the image that it once had.
 struct BackupRestore: Sendable {
     let manifest: BackupManifest
-    let catalog: BackupCatalog
-    private let found: BackupCatalog.Found
+    let source: BackupSource
+    private let stored: StoredBackup
     private let call: ServerContext
-    private let progress: @Sendable (OperationStage) -> Void
 
-    var backup: Backup { found.stored.backup }
-    var context: ServiceContext { catalog.context }
-    var tenant: Tenant { catalog.tenant }
+    var backup: Backup { stored.backup }
+    var context: ServiceContext { source.context }
+    var tenant: Tenant { source.tenant }
     private var repositories: Repositories { context.repositories }
-    private var node: NodeID { context.settings.node }
 
-    /// Finds a backup and reads its manifest.
+    /// Reads a backup's manifest.
     init(
-        _ reference: String, in store: String, _ catalog: BackupCatalog, call: ServerContext,
+        _ found: BackupCatalog.Found, _ catalog: BackupCatalog, call: ServerContext,
         progress: @escaping @Sendable (OperationStage) -> Void
     ) async throws {
-        self.catalog = catalog
         self.call = call
-        self.progress = progress
-        found = try await catalog.find(reference, in: store)
-        manifest = try await catalog.gateway.engine.manifest(of: found.stored, in: found.access)
-        let here = catalog.context.settings.architecture
-        guard manifest.architecture == here else {
-            throw CoveyError(
-                .unsupported, "the backup is for \(manifest.architecture.rawValue), but this node is \(here.rawValue)")
-        }
+        source = BackupSource(catalog: catalog, access: found.access, progress: progress)
+        stored = found.stored
+        manifest = try await catalog.machineManifest(of: found)
+        try source.check(manifest.architecture)
     }
 
     /// Creates the VM, stopped, and registers the removal of all that it creates.
     func create(_ plan: inout RestorePlan, undo: UndoList) async throws -> VirtualMachine {
-        try await context.withSpool("root.img") { disks in
-            try await context.withSpool("vmlinux") { kernel in
-                try await catalog.gateway.download(
-                    found.stored, manifest.contents, from: found.access, disks: disks,
-                    kernel: plan.newKernel == nil ? nil : kernel
-                ) { [progress, total = backup.size.bytes] in
-                    progress(
-                        OperationStage(
-                            name: "download", state: .running, done: min($0, total), total: total, unit: "bytes"))
-                }
+        try await context.withSpool("vmlinux") { [plan] kernel in
+            try await source.withDisks(
+                of: stored, BackupSelection(manifest.contents), kernel: plan.newKernel == nil ? nil : kernel
+            ) { disks in
                 if let name = plan.newKernel { try await addKernel(name, from: kernel, undo) }
+                // The image's build removes the whole spool.
+                try await addVolumes(plan, from: disks, undo)
+                try await addImage(plan, from: disks, undo)
             }
-            // The image's build removes the whole spool.
-            try await addVolumes(plan, from: disks, undo)
-            try await addImage(plan, from: disks, undo)
         }
-        progress(OperationStage(name: "create", state: .running))
+        source.progress(OperationStage(name: "create", state: .running))
         try await addNetworks(plan, undo)
         return try await addMachine(&plan.machine, undo)
     }
 
-    func start(_ machine: VirtualMachine) async throws -> Operation {
-        let request = Covey_V1_StartVirtualMachineRequest.with {
-            $0.tenant = "\(tenant)"
-            $0.name = "\(machine.metadata.id)"
-        }
-        return try Operation(
-            try await VirtualMachineService(context: context).start(request: request, context: call).operation)
-    }
-
     private func addKernel(_ name: String, from spool: SpoolToken, _ undo: UndoList) async throws {
-        progress(OperationStage(name: "kernel", state: .running))
-        let kernels = repositories.kernels
-        let made = try await kernels.create(
-            tenant, name: name,
-            spec: KernelSpec(source: "\(spool)", isDefault: false, architecture: manifest.architecture),
-            node: node, requestID: context.requestID(""))
-        undo.add {
-            try await remove {
-                try await kernels.requestRemoval(made.kernel.metadata.id, node: node, requestID: $0).operation
-            }
-        }
+        source.progress(OperationStage(name: "kernel", state: .running))
+        let made = try await source.requestKernel(name, from: spool)
+        undo.add { try await source.remove(made.kernel.metadata.id) }
         try await context.finish(made.operation)
     }
 
     private func addVolumes(_ plan: RestorePlan, from spool: SpoolToken, _ undo: UndoList) async throws {
         for (index, volume) in plan.volumes.enumerated() {
-            let metadata = Metadata(
-                id: context.ids.next(Volume.self), name: volume.name, tenant: "\(tenant)", labels: volume.labels,
-                createdAt: repositories.now())
-            undo.add {
-                try await remove {
-                    try await repositories.volumes.requestRemoval(metadata.id, node: node, requestID: $0).operation
-                }
-            }
-            try await catalog.gateway.addVolume(index, in: spool, metadata, format: volume.format)
+            let id = context.ids.next(Volume.self)
+            undo.add { try await source.remove(id) }
+            try await source.addVolume(index, in: spool, as: volume, id: id)
         }
     }
 
     private func addImage(_ plan: RestorePlan, from spool: SpoolToken, _ undo: UndoList) async throws {
-        progress(OperationStage(name: "root disk", state: .running))
-        var choices = ImageChoices()
-        choices.restored = manifest.configuration
-        let spec = ImageSpec(
-            source: .upload(name: spool.name, token: spool.token, choices: choices), architecture: manifest.architecture
-        )
-        let made = try await repositories.images.create(
-            tenant, name: plan.machine.request.image, spec: spec, node: node, requestID: context.requestID(""))
-        undo.add {
-            try await remove {
-                try await repositories.images.requestRemoval(made.image.metadata.id, node: node, requestID: $0)
-                    .operation
-            }
-        }
+        source.progress(OperationStage(name: "root disk", state: .running))
+        let made = try await source.requestImage(plan.machine.request.image, from: spool, manifest.configuration)
+        undo.add { try await source.remove(made.image.metadata.id) }
         try await context.finish(made.operation)
     }
 
@@ -143,6 +96,8 @@ struct BackupRestore: Sendable {
         }
         let created = try VirtualMachine(made.virtualMachine)
         undo.add { try await delete(created) }
+        // A start that fails during the creation would delete the VM. One that waits for a node cannot fail yet.
+        if created.status.node != nil { try await context.finish(Operation(made.operation), within: .seconds(600)) }
         // A container is created with ports that are taken, but would not start.
         let taken = created.spec.unclaimedPorts
         guard !taken.isEmpty else { return created }
@@ -165,9 +120,15 @@ struct BackupRestore: Sendable {
             }
         }
     }
+}
 
-    /// Waits for a removal, given its request id. What is gone already is no error.
-    private func remove(_ request: (String) async throws -> Operation) async throws {
-        _ = try await ifFound { try await context.finish(request(context.requestID("")), within: .seconds(300)) }
+extension ServiceContext {
+    func start(_ machine: VirtualMachine, call: ServerContext) async throws -> Operation {
+        let request = Covey_V1_StartVirtualMachineRequest.with {
+            $0.tenant = machine.metadata.tenant
+            $0.name = "\(machine.metadata.id)"
+        }
+        return try Operation(
+            try await VirtualMachineService(context: self).start(request: request, context: call).operation)
     }
 }

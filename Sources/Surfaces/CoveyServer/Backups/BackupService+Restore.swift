@@ -17,9 +17,9 @@ extension BackupService {
         if !request.vm.isEmpty { try Names.check(request.vm, kind: "vm") }
         let catalog = try await BackupCatalog(context, tenant: request.tenant, node: request.node)
         try await streaming(to: response) { progress in
-            let restore = try await BackupRestore(
-                request.name, in: request.store, catalog, call: call, progress: progress)
-            var plan = try await restore.plan(as: request.vm.isEmpty ? nil : request.vm)
+            let found = try await catalog.find(request.name, in: request.store)
+            let restore = try await BackupRestore(found, catalog, call: call, progress: progress)
+            var plan = try await restore.plan(as: request.vm.isEmpty ? nil : request.vm, starts: !request.noStart)
             let machine = try await UndoList.undoingOnFailure { try await restore.create(&plan, undo: $0) }
             var result = Covey_V1_RestoreBackupResponse()
             result.backup = Covey_V1_Backup(restore.backup)
@@ -28,7 +28,8 @@ extension BackupService {
             if !restore.manifest.machine.spec.shares.isEmpty {
                 plan.machine.note("it is left stopped, since it lacks a shared directory")
             } else if !request.noStart {
-                do { result.operation = Covey_V1_Operation(try await restore.start(machine)) } catch let error
+                do { result.operation = Covey_V1_Operation(try await context.start(machine, call: call)) } catch let
+                    error
                     as CoveyError
                 {
                     throw error.with(context: "vm \(machine.metadata.name) is restored, but did not start")
@@ -36,6 +37,30 @@ extension BackupService {
             }
             result.notes = plan.machine.notes
             return result
+        }
+    }
+
+    package func restoreVolumes(
+        request: Covey_V1_RestoreVolumesRequest, response: RPCWriter<Covey_V1_RestoreBackupResponse>,
+        context call: ServerContext
+    ) async throws {
+        let catalog = try await BackupCatalog(context, tenant: request.tenant, node: request.node)
+        try await streaming(to: response) { progress in
+            let found = try await catalog.find(request.name, in: request.store)
+            var restore = try await VolumeRestore(found, catalog, progress: progress)
+            if request.service.isEmpty {
+                guard request.slot == 0 else { throw CoveyError(.invalid, "a slot needs a service") }
+            } else {
+                try await restore.aim(at: request.service, slot: request.slot == 0 ? nil : Int(request.slot))
+            }
+            try await restore.check(
+                replaces: request.replace || !request.service.isEmpty, mayForward: request.node.isEmpty)
+            let volumes = try await restore.carryOut()
+            return .with {
+                $0.backup = Covey_V1_Backup(found.stored.backup)
+                $0.volumes = volumes.map { Covey_V1_Volume($0) }
+                $0.notes = restore.notes
+            }
         }
     }
 
@@ -48,15 +73,19 @@ extension BackupService {
             ? .milliseconds(try request.timeout.milliseconds("timeout", days: 1)) : Self.defaultReadyLimit
         let catalog = try await BackupCatalog(context, tenant: request.tenant, node: request.node)
         try await streaming(to: response) { progress in
-            let restore = try await BackupRestore(
-                request.name, in: request.store, catalog, call: call, progress: progress)
+            let found = try await catalog.find(request.name, in: request.store)
+            if found.stored.backup.isOfWholeStack {
+                try await StackArchive(found, catalog, progress: progress).verify()
+                return .with { $0.backup = Covey_V1_Backup(found.stored.backup) }
+            }
+            let restore = try await BackupRestore(found, catalog, call: call, progress: progress)
             var plan = try await restore.planTrial(lasting: limit * 2 + .seconds(60))
             try await UndoList.undoingOnFailure { undo in
                 let machine = try await restore.create(&plan, undo: undo)
                 progress(OperationStage(name: "boot", state: .running))
                 do {
                     try await withDeadline(limit, "waiting until the VM is ready") {
-                        try await context.finish(restore.start(machine), within: limit * 2)
+                        try await context.finish(context.start(machine, call: call), within: limit * 2)
                         _ = try await context.wait(for: machine) { $0.isHealthy }
                     }
                 } catch let error as CoveyError {
@@ -73,7 +102,7 @@ extension BackupService {
     }
 
     /// Writes the newest stage of `body` a few times a second, and then its result.
-    private func streaming(
+    func streaming(
         to response: RPCWriter<Covey_V1_RestoreBackupResponse>,
         _ body: (@escaping @Sendable (OperationStage) -> Void) async throws -> Covey_V1_RestoreBackupResponse
     ) async throws {
@@ -94,7 +123,7 @@ extension BackupService {
 
 extension VirtualMachine {
     /// Whether its health check passes, if it has one.
-    fileprivate var isHealthy: Bool {
+    var isHealthy: Bool {
         spec.health == nil || status.conditions.contains { $0.type == .healthy && $0.state == .yes }
     }
 }

@@ -51,10 +51,21 @@ extension BackupService {
         let volumes = try await repositories.volumes.list(tenant).items.filter {
             $0.status.backups?.schedule.store == name
         }
-        guard !machines.isEmpty || !volumes.isEmpty else { return }
+        let stacks = try await repositories.stacks.list(tenant).items.filter { $0.spec.backups?.store == name }
+        guard !machines.isEmpty || !volumes.isEmpty || !stacks.isEmpty else { return }
         // One backup too many is better than a claim that cannot be checked.
         let backups = (try? await engine.list(access))?.backups.filter(\.isComplete).map(\.backup) ?? []
         for machine in machines { try await repositories.backupRequests.compare(machine, with: backups) }
+        for stack in stacks {
+            guard let claimed = stack.status.backup.scheduledAt,
+                !backups.contains(where: {
+                    $0.isOfWholeStack && $0.stack?.series == stack.spec.series && $0.takenAt >= claimed
+                })
+            else { continue }
+            try await repositories.stacks.change(tenant, stack.metadata.name) {
+                if $0.status.backup.scheduledAt == claimed { $0.status.backup.forgetLastBackup() }
+            }
+        }
         for volume in volumes {
             guard let claimed = volume.status.backups?.status?.scheduledAt,
                 !backups.contains(where: { $0.takenAt >= claimed && $0.volumeIDs.contains(volume.metadata.id) })
@@ -71,7 +82,7 @@ extension BackupService {
     }
 
     /// Nil removes the schedule.
-    private func schedule(_ request: Covey_V1_ScheduleBackupsRequest, after old: BackupSchedule?, in tenant: String)
+    func schedule(_ request: Covey_V1_ScheduleBackupsRequest, after old: BackupSchedule?, in tenant: String)
         async throws -> BackupSchedule?
     {
         guard request.hasEvery else { return nil }

@@ -20,11 +20,21 @@ package struct BackupService: Covey_V1_Backups.SimpleServiceProtocol, APIService
             RPC(
                 "ScheduleService", .tenant((.backup, .create), (.backup, .delete), (.vm, .use), (.service, .change)),
                 .post("services/{name}/backup-schedule")),
+            RPC("CreateStack", .tenant((.backup, .create), (.vm, .use)), .post("stacks/{name}/backup")),
+            RPC(
+                "ScheduleStack", .tenant((.backup, .create), (.backup, .delete), (.vm, .use)),
+                .post("stacks/{name}/backup-schedule")),
             RPC("List", .tenant((.backup, .read)), .get("backups")),
             RPC("Get", .tenant((.backup, .read)), .get("backups/{name}")),
             RPC(
                 "Restore", .tenant((.backup, .use), (.vm, .create), (.vm, .change), (.image, .create)),
                 .post("backups/{name}/restore", .events)),
+            RPC(
+                "RestoreStack", .tenant((.backup, .use), (.vm, .create), (.vm, .change), (.image, .create)),
+                .post("stacks/{name}/restore", .events)),
+            RPC(
+                "RestoreVolumes", .tenant((.backup, .use), (.volume, .create)),
+                .post("backups/{name}/restore-volumes", .events)),
             RPC(
                 "Verify", .tenant((.backup, .use), (.vm, .create), (.vm, .change), (.image, .create)),
                 .post("backups/{name}/verify", .events)),
@@ -98,9 +108,14 @@ package struct BackupService: Covey_V1_Backups.SimpleServiceProtocol, APIService
         let catalog = try await BackupCatalog(context, tenant: request.tenant)
         if request.store.isEmpty, try await stores.list(catalog.tenant).items.isEmpty { return .init() }
         let (found, errors) = try await catalog.list(in: request.store)
+        let wholes = Set(found.map(\.stored.backup).filter(\.isOfWholeStack).map(\.id))
         return .with { response in
-            response.items = found.map(\.stored.backup)
-                .filter { request.vm.isEmpty || $0.matches(request.vm) }.map { .init($0) }
+            response.items = found.map(\.stored.backup).filter { backup in
+                if !request.stack.isEmpty { return backup.isOfWholeStack && backup.stack?.name == request.stack }
+                guard let part = backup.stack else { return request.vm.isEmpty || backup.matches(request.vm) }
+                return request.vm.isEmpty
+                    ? backup.isOfWholeStack : wholes.contains(part.backup) && backup.matches(request.vm)
+            }.map { .init($0) }
             response.errors = errors.map { .init($0) }
         }
     }
@@ -109,7 +124,15 @@ package struct BackupService: Covey_V1_Backups.SimpleServiceProtocol, APIService
         let catalog = try await BackupCatalog(context, tenant: request.tenant)
         let found = try await catalog.find(request.name, in: request.store)
         var backup = found.stored.backup
-        backup.contents = try await catalog.gateway.engine.manifest(of: found.stored, in: found.access).contents
+        if backup.isOfWholeStack {
+            let manifest = try await catalog.gateway.engine.manifest(
+                StackManifest.self, of: found.stored, in: found.access)
+            backup.stackContents = manifest.contents
+        } else {
+            let manifest = try await catalog.machineManifest(of: found)
+            backup.contents = manifest.contents
+            backup.contents?.secrets = manifest.machine.spec.secretNames
+        }
         return Covey_V1_Backup(backup)
     }
 
@@ -118,7 +141,14 @@ package struct BackupService: Covey_V1_Backups.SimpleServiceProtocol, APIService
     {
         let catalog = try await BackupCatalog(context, tenant: request.tenant)
         let found = try await catalog.find(request.name, in: request.store)
-        try await catalog.gateway.engine.remove([found.stored], from: found.access)
+        let backup = found.stored.backup
+        if let part = backup.stack, !backup.isOfWholeStack {
+            throw CoveyError(
+                .conflict, "backup \(backup.id) is a part of a backup of stack \(part.name)",
+                remedy: "delete the whole: covey backup rm \(part.backup)")
+        }
+        let doomed = backup.isOfWholeStack ? try await catalog.parts(of: found) : [found.stored]
+        try await catalog.gateway.engine.remove(doomed, from: found.access)
         try await review(found.access, in: catalog.tenant, with: catalog.gateway.engine)
         return Covey_V1_Backup(found.stored.backup)
     }
@@ -135,7 +165,11 @@ package struct BackupService: Covey_V1_Backups.SimpleServiceProtocol, APIService
         let machines = try await context.repositories.machines.list(tenant).items.filter {
             $0.spec.backups?.store == store
         }
-        for machine in machines + templates {
+        let ofStacks = try await context.repositories.stacks.survey(tenant).filter {
+            $0.record?.spec.backups?.store == store
+        }
+        .flatMap { $0.members.machines + $0.members.services.map(\.template) }
+        for machine in machines + templates + ofStacks {
             let what = "redirecting the backups of vm \(machine.metadata.name)"
             for permission in [Permission(.vm, .use)] + machine.spec.hostPermissions.map(\.permission) {
                 try Caller.acting.require(permission, in: tenant, for: what)

@@ -15,8 +15,10 @@ struct RestorePlan: Sendable {
 extension BackupRestore {
     /// Errors: why the VM could not be created, as far as that is known before the download.
     ///
-    /// - Parameter name: Nil is the name that it had.
-    func plan(as name: String?) async throws -> RestorePlan {
+    /// - Parameters:
+    ///   - name: Nil is the name that it had.
+    ///   - starts: False lets it do without its secrets.
+    func plan(as name: String?, starts: Bool) async throws -> RestorePlan {
         let name = name ?? manifest.machine.metadata.name
         try Names.check(name, kind: "vm")
         guard try await !context.repositories.machines.list(tenant).items.contains(where: { $0.metadata.name == name })
@@ -29,6 +31,17 @@ extension BackupRestore {
         let isInCluster = try await context.repositories.nodes.isCluster()
         var plan = RestorePlan(machine: RestoredMachine(manifest, name: name, isInCluster: isInCluster))
         var taken = Set(try await context.repositories.volumes.list(tenant).items.map(\.metadata.name))
+        // A service would take such a volume before the VM has it.
+        let services = try await context.repositories.services.list(tenant).items
+        for service in services {
+            let awaited = manifest.contents.volumes.map(\.name).filter {
+                !taken.contains($0) && service.neededVolumes.contains($0)
+            }
+            guard let volume = awaited.first else { continue }
+            throw CoveyError(
+                .conflict, "service \(service.metadata.name) is waiting for volume \(volume)",
+                remedy: "give it the data: covey backup restore \(backup.id) --service \(service.metadata.name)")
+        }
         for var volume in manifest.contents.volumes {
             let original = volume.name
             let prefixed = "\(name)-\(original)".prefix(48)
@@ -41,7 +54,7 @@ extension BackupRestore {
             plan.volumes.append(volume)
         }
         try await planNetworks(&plan)
-        try await complete(&plan, name: name)
+        try await complete(&plan, name: name, starts: starts)
         return plan
     }
 
@@ -55,7 +68,7 @@ extension BackupRestore {
             volume.labels = [Volume.anonymousLabel: ""]
             plan.volumes.append(volume)
         }
-        try await complete(&plan, name: name)
+        try await complete(&plan, name: name, starts: true)
         return plan
     }
 
@@ -89,7 +102,7 @@ extension BackupRestore {
     }
 
     /// Adds the image, the kernel and the mounts, and checks the whole.
-    private func complete(_ plan: inout RestorePlan, name: String) async throws {
+    private func complete(_ plan: inout RestorePlan, name: String, starts: Bool) async throws {
         let label = name.lowercased().filter { $0.isLetter || $0.isNumber }
         plan.machine.request.image = "restored/\(label):\(uniqueSuffix())"
         plan.machine.request.volumes = plan.volumes.map { volume in
@@ -100,31 +113,34 @@ extension BackupRestore {
         try await planKernel(&plan)
         var unpublished = plan.machine
         _ = unpublished.dropPorts(because: "")
-        try Caller.acting.check(unpublished.request, in: tenant)
-        let needs: [(Bool, Permission.Kind)] = [
-            (!plan.volumes.isEmpty, .volume), (plan.newKernel != nil, .kernel), (!plan.networks.isEmpty, .network),
-        ]
-        for (isNeeded, kind) in needs where isNeeded {
-            try Caller.acting.require(Permission(kind, .create), in: tenant, for: "restoring a \(kind.rawValue)")
+        var preflight = Preflight(context, tenant: tenant)
+        try await preflight.attempt { [plan] in
+            try Caller.acting.check(unpublished.request, in: tenant)
+            for (isNeeded, kind) in [
+                (plan.newKernel != nil, Permission.Kind.kernel), (!plan.networks.isEmpty, .network),
+            ]
+            where isNeeded {
+                try Caller.acting.require(Permission(kind, .create), in: tenant, for: "restoring a \(kind.rawValue)")
+            }
+            for volume in plan.volumes { try source.check(volume) }
         }
-        for volume in plan.volumes {
-            try Names.check(volume.name, kind: "volume")
-            try context.validation.check(labels: volume.labels)
-            _ = try context.validation.volumeSize(volume.size)
-        }
+        try preflight.conclude()
         let spec = try context.validation.spec(unpublished.request)
-        try await context.repositories.tenants.volumeAllowance(of: tenant).check(plan.volumes.map(\.size), of: spec)
+        let needs = spec.secretNames.map { SecretNeed(name: $0) }
+        let secrets = try await context.repositories.missingSecrets(needs, in: "\(tenant)")
+        if starts { preflight.add(secrets) } else { for secret in secrets { plan.machine.note(secret.message) } }
+        try await preflight.attempt { [sizes = plan.volumes.map(\.size)] in
+            try await context.repositories.tenants.volumeAllowance(of: tenant).check(sizes, of: [spec])
+        }
+        try preflight.conclude()
     }
 
     private func planKernel(_ plan: inout RestorePlan) async throws {
-        let kernels = try await context.repositories.kernels.visible(to: tenant)
-        let host = context.peers == nil ? context.settings.node : nil
-        if let same = kernels.first(where: {
-            $0.status.state == .ready && $0.status.digest == manifest.kernelDigest && $0.isObtainable(on: host)
-        }) {
+        if let same = try await source.kernel(withDigest: manifest.kernelDigest) {
             plan.machine.request.kernel = same.metadata.name
             return
         }
+        let kernels = try await context.repositories.kernels.visible(to: tenant)
         let release = manifest.contents.kernel
         let name = kernels.contains { $0.metadata.name == release } ? "\(release)-\(uniqueSuffix())" : release
         try Names.checkKernel(name)

@@ -123,6 +123,7 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol, APIService {
             status.warnings.append("\(wait.message); \(wait.remedy ?? "")")
         }
         status.warnings += try await context.unprotectedMachines() + context.unprotectedVolumes()
+        status.warnings += try await context.unprotectedStacks()
         if let end = try await context.repositories.fencing.holdEnd() {
             status.warnings.append("no VM fails over until \(end); covey cluster hold 0s ends that")
         }

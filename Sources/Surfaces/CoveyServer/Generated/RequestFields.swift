@@ -33,6 +33,10 @@ extension Covey_V1_DeleteBackupRequest: MutationMessage {}
 extension Covey_V1_DeleteBackupRequest: NamedMessage {}
 extension Covey_V1_RestoreBackupRequest: TenantMessage {}
 extension Covey_V1_RestoreBackupRequest: NamedMessage {}
+extension Covey_V1_RestoreStackRequest: TenantMessage {}
+extension Covey_V1_RestoreStackRequest: NamedMessage {}
+extension Covey_V1_RestoreVolumesRequest: TenantMessage {}
+extension Covey_V1_RestoreVolumesRequest: NamedMessage {}
 extension Covey_V1_VerifyBackupRequest: TenantMessage {}
 extension Covey_V1_VerifyBackupRequest: NamedMessage {}
 extension Covey_V1_ListCatalogEntriesRequest: TenantMessage {}
@@ -148,6 +152,9 @@ extension Covey_V1_ExportSnapshotRequest: TenantMessage {}
 extension Covey_V1_ExportSnapshotRequest: NamedMessage {}
 extension Covey_V1_ReplicateSnapshotRequest: MutationMessage {}
 extension Covey_V1_ReplicateSnapshotRequest: NamedMessage {}
+extension Covey_V1_ListStacksRequest: TenantMessage {}
+extension Covey_V1_DeclareStackRequest: MutationMessage {}
+extension Covey_V1_DeclareStackRequest: NamedMessage {}
 extension Covey_V1_PackRequest: TenantMessage {}
 extension Covey_V1_PackRequest: NamedMessage {}
 extension Covey_V1_SubmitTaskRequest: MutationMessage {}
@@ -208,6 +215,8 @@ extension Covey_V1_ListPortsRequest: NamedMessage {}
 extension Covey_V1_GetFiguresRequest: TenantMessage {}
 extension Covey_V1_RenameVirtualMachineRequest: MutationMessage {}
 extension Covey_V1_RenameVirtualMachineRequest: NamedMessage {}
+extension Covey_V1_ReplaceVirtualMachineRequest: MutationMessage {}
+extension Covey_V1_ReplaceVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_CloneVirtualMachineRequest: MutationMessage {}
 extension Covey_V1_CloneVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_WriteExecRequest: TenantMessage {}

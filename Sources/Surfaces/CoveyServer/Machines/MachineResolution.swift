@@ -9,6 +9,8 @@ struct MachineResolution: Sendable {
     let dryRun: Bool
     /// The node that must be able to get the image and the kernel; nil in a cluster, where every node can.
     private var host: NodeID?
+    /// False if a ``Preflight`` follows, which names all that is missing at once.
+    var requiresSecrets = true
 
     init(_ context: ServiceContext, dryRun: Bool = false) {
         self.context = context
@@ -26,7 +28,8 @@ struct MachineResolution: Sendable {
             try await context.repositories.nodes.require(.sandboxes)
         }
         if spec.driverSelection != nil { try await context.repositories.nodes.require(.driverChoice) }
-        try await context.grantSecrets(of: spec, in: tenant, mustExist: !request.noStart, dryRun: dryRun)
+        try await context.grantSecrets(
+            of: spec, in: tenant, mustExist: requiresSecrets && !request.noStart, dryRun: dryRun)
         let shares = try shares(request.shares)
         if let target = routing.target {
             // A node that has not registered yet refuses by itself what it cannot run.

@@ -62,7 +62,8 @@ struct MachineRouting: Sendable {
         let (volumes, nodes) = (context.repositories.volumes, context.repositories.nodes)
         var place = target
         for mount in spec.volumes {
-            guard let id = mount.volumeID, let node = try await volumes.get(id).status.node else { continue }
+            guard let id = mount.volumeID, let node = try await ifFound({ try await volumes.get(id) })?.status.node
+            else { continue }
             if let place, place != node {
                 let (there, here) = (try await nodes.name(of: node), try await nodes.name(of: place))
                 throw CoveyError(

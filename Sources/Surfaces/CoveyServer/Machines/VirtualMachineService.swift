@@ -28,6 +28,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
             RPC("Logs", .tenant((.vm, .use)), .get("vms/{name}/logs", .logs)),
             RPC("Update", .tenant((.vm, .change), (.vm, .use)), .patch("vms/{name}")),
             RPC("Clone", .tenant((.vm, .create), (.vm, .use)), .post("vms/{name}/clone")),
+            RPC("Replace", .tenant((.vm, .create), (.vm, .delete), (.vm, .use)), .post("vms/{name}/replace")),
             RPC("Fork", .tenant((.vm, .create), (.vm, .use)), .post("vms/{name}/fork")),
             RPC("Rename", .tenant((.vm, .change)), .post("vms/{name}/rename")),
             RPC("ListPorts", .tenant((.vm, .read)), .get("vms/{name}/ports")),

@@ -11,7 +11,7 @@ struct ClusterMetrics {
         var queue = MetricFamily("covey_scheduler_queue_length", .gauge, "VMs that wait for a node or for capacity.")
         queue.add(try await repositories.placements.queueLength())
         let families = try await [queue] + nodes() + workloads(machines) + pools() + services()
-        return families + backups(machines) + (try await volumes(machines))
+        return families + backups(machines) + (try await volumes(machines)) + (try await stacks())
     }
 
     private func nodes() async throws -> [MetricFamily] {
@@ -88,6 +88,18 @@ struct ClusterMetrics {
             if let instant = machine.status.backup?.takenAt { taken.add(instant.milliseconds / 1000, labels) }
         }
         return [failed, overdue, taken]
+    }
+
+    private func stacks() async throws -> [MetricFamily] {
+        var failed = MetricFamily("covey_stack_backup_failed", .gauge, "Whether the stack's last backup failed.")
+        var overdue = MetricFamily(
+            "covey_stack_backup_overdue", .gauge, "Whether the stack's schedule has made no backup for two intervals.")
+        for (members, record) in try await context.stacksWithBackups() {
+            let labels: KeyValuePairs = ["tenant": record.metadata.tenant, "stack": members.name]
+            failed.add(record.status.backup.lastError == nil ? 0 : 1, labels)
+            overdue.add(record.isBackupOverdue(at: repositories.now(), members: members) ? 1 : 0, labels)
+        }
+        return [failed, overdue]
     }
 
     private func volumes(_ machines: [VirtualMachine]) async throws -> [MetricFamily] {

@@ -8,14 +8,17 @@ package protocol BackupGateway: Sendable {
     /// Downloads a backup into spools.
     ///
     /// - Parameters:
-    ///   - disks: Gets the root disk as its ``SpoolPart/image``, and keeps the volumes for ``addVolume(_:in:_:format:)``.
+    ///   - disks: Gets the root disk or the image as its ``SpoolPart/image``, and keeps the volumes for ``addVolume(_:in:_:format:)``.
     ///   - kernel: Gets the kernel and its modules; nil skips them.
     ///   - progress: Gets the bytes that were read.
     func download(
-        _ stored: StoredBackup, _ contents: BackupContents, from access: BackupAccess, disks: SpoolToken,
+        _ stored: StoredBackup, _ selection: BackupSelection, from access: BackupAccess, disks: SpoolToken,
         kernel: SpoolToken?, progress: @escaping @Sendable (Int64) -> Void
     ) async throws
 
     /// Creates a downloaded volume, by its position in the backup. Errors: ``ErrorCode/conflict`` if its name is taken.
     func addVolume(_ index: Int, in disks: SpoolToken, _ metadata: Metadata<Volume>, format: VolumeFormat) async throws
+
+    /// Gives a VM of this node that has never run the downloaded root disk of `original`.
+    func installRootDisk(in disks: SpoolToken, of machine: MachineID, original: MachineID) async throws
 }

@@ -62,10 +62,15 @@ package struct SecretService: Covey_V1_Secrets.SimpleServiceProtocol, APIService
     package func delete(request: Covey_V1_DeleteSecretRequest, context call: ServerContext) async throws
         -> Covey_V1_DeleteSecretResponse
     {
-        try await context.repositories.secrets.remove(
-            Tenant(named: request.tenant), request.name, requestID: context.requestID(request.requestID))
+        let repositories = context.repositories
+        let tenant = try Tenant(named: request.tenant)
+        let name = try await ifFound { try await repositories.secrets.get(tenant, request.name) }?.metadata.name
+        try await repositories.secrets.remove(tenant, request.name, requestID: context.requestID(request.requestID))
         try await context.applySecrets(to: nil)
-        return Covey_V1_DeleteSecretResponse()
+        let users = try await repositories.users(ofSecret: name ?? request.name, in: tenant).filter { user in
+            Permission.Kind(rawValue: user.kind).map { Caller.acting.may(Permission($0, .read), in: tenant) } == true
+        }
+        return .with { $0.users = users.map { Covey_V1_ResourceReference($0) } }
     }
 
     package func rotateKey(request: Covey_V1_RotateSecretKeyRequest, context call: ServerContext) async throws

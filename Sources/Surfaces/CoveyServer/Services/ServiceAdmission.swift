@@ -1,8 +1,7 @@
 internal import CoveyModel
 internal import CoveyRepositories
-internal import CoveyScheduler
 
-/// Refuses a service, or an update of it, that could not be carried out.
+/// Refuses a service, an update or a rollback that could not be carried out.
 struct ServiceAdmission {
     let context: ServiceContext
     let tenant: Tenant
@@ -15,16 +14,38 @@ struct ServiceAdmission {
         try template.checkTemplate(replicas: count)
         let isNewVersion = service.spec.current != old?.spec.current
         guard count > 0, isNewVersion || count > old?.spec.replicas ?? 0 else { return }
-        try await checkVolumes(of: service)
-        try await checkClusterPorts(of: service)
         let existing = try await repositories.serviceReplicas.list(of: service.metadata.id)
-        try await repositories.tenants.checkRoom(
-            for: Array(repeating: template, count: count), replacing: existing.map(\.spec), in: tenant)
+        var preflight = Preflight(context, tenant: tenant)
+        try await preflight.attempt { try await checkVolumes(of: service) }
+        // Only slots with volumes differ from each other.
+        let slots = (isNewVersion ? 1 : (old?.spec.replicas ?? 0) + 1)...count
+        var successors: [VirtualMachine] = []
+        for slot in slots.prefix(template.volumes.isEmpty ? 1 : count) {
+            let (successor, lost) = try await repositories.serviceReplicas.survey(service, slot: slot)
+            preflight.add(lost)
+            try await preflight.checkParts(of: successor.spec)
+            successors.append(successor)
+        }
+        try preflight.conclude()
+        for successor in successors { try await preflight.checkClaims(of: successor.spec, after: existing, on: nil) }
+        try await preflight.attempt {
+            try await repositories.tenants.checkRoom(
+                for: Array(repeating: template, count: count), replacing: existing.map(\.spec), in: tenant)
+        }
+        try preflight.conclude()
+        if isNewVersion { try await checkRollout(of: service, replacing: existing, preflight) }
+    }
+
+    private func checkRollout(
+        of service: ReplicatedService, replacing existing: [VirtualMachine], _ preflight: Preflight
+    ) async throws {
+        let template = service.spec.current.machine
+        let count = service.spec.replicas
         let serving = existing.filter {
             $0.takesConnections && $0.spec.service.map { $0.departure == nil && $0.slot <= count } == true
         }
-        guard isNewVersion, let first = serving.min(by: { $0.spec.service?.slot ?? 0 < $1.spec.service?.slot ?? 0 })
-        else { return }
+        let outdated = serving.filter { $0.spec.service?.version != service.spec.current.number }
+        guard let first = outdated.min(by: { $0.spec.service?.slot ?? 0 < $1.spec.service?.slot ?? 0 }) else { return }
         let overlaps = template.obstacleToOverlap == nil && first.spec.obstacleToOverlap == nil
         do {
             // The most is in use at the first or the last replacement.
@@ -34,8 +55,10 @@ struct ServiceAdmission {
             for peak in peaks where overlaps {
                 try await repositories.tenants.checkRoom(for: peak, replacing: existing.map(\.spec), in: tenant)
             }
-            let freed = existing.filter { !serving.contains($0) } + (overlaps ? [] : [first])
-            try await checkCapacity(of: service, replacing: first, freeing: freed)
+            try await preflight.requireCapacity(
+                for: repositories.serviceReplicas.plan(service, slot: first.spec.service?.slot ?? 1), outgoing: [first],
+                freed: existing.filter { !serving.contains($0) } + (overlaps ? [] : [first]),
+                remedy: "add capacity, or lower --replicas in the same command")
         } catch let error as CoveyError where error.code == .exhausted {
             throw error.with(context: "the update needs room for \(overlaps ? "one more replica" : "a new replica")")
         }
@@ -56,25 +79,5 @@ struct ServiceAdmission {
                 try Caller.acting.require(Permission(.volume, .create), in: tenant, for: "volume \(name)")
             }
         }
-    }
-
-    private func checkClusterPorts(of service: ReplicatedService) async throws {
-        var trial = service.replica(context.ids.next(VirtualMachine.self), slot: 1)
-        trial.spec.volumes = []
-        _ = try await repositories.machines.plan(tenant, name: trial.metadata.name, spec: trial.spec, node: nil)
-    }
-
-    private func checkCapacity(
-        of service: ReplicatedService, replacing old: VirtualMachine, freeing freed: [VirtualMachine]
-    ) async throws {
-        let replicas = repositories.serviceReplicas
-        let asked = try await replicas.demand(
-            of: replicas.plan(service, slot: old.spec.service?.slot ?? 1), outgoing: [old], freed: freed,
-            in: repositories.placements.view(from: context.settings.node))
-        var scheduler = Scheduler(asked.view)
-        guard scheduler.schedule(asked.demand) == .wait else { return }
-        throw CoveyError(
-            .exhausted, "no node can run it (\(scheduler.explain(asked.demand).summary))",
-            remedy: "add capacity, or lower --replicas in the same command", retryable: false)
     }
 }

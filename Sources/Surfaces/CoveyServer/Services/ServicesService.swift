@@ -102,10 +102,11 @@ struct ServicesService: Covey_V1_Services.SimpleServiceProtocol, APIService {
         let changed = try await services.change(
             found.metadata, "rollback", requestID: context.requestID(request.requestID)
         ) { service in
+            let before = service
             try checkUse(of: service, in: tenant)
             try service.rollBack()
-            try service.spec.current.machine.checkTemplate(replicas: service.spec.replicas)
             try await context.checkCopy(service.spec.current.machine, in: tenant)
+            try await ServiceAdmission(context: context, tenant: tenant).check(service, after: before)
         }
         return .init(changed)
     }

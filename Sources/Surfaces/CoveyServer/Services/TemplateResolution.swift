@@ -9,7 +9,12 @@ struct TemplateResolution {
     var dryRun = false
 
     private var repositories: Repositories { context.repositories }
-    private var resolution: MachineResolution { MachineResolution(context, dryRun: dryRun) }
+    /// ``ServiceAdmission`` looks for the secrets.
+    private var resolution: MachineResolution {
+        var resolution = MachineResolution(context, dryRun: dryRun)
+        resolution.requiresSecrets = false
+        return resolution
+    }
 
     /// - Parameter old: The template that it replaces.
     func resolve(_ options: MachineRequest, replacing old: MachineSpec? = nil) async throws -> MachineSpec {
@@ -35,7 +40,10 @@ struct TemplateResolution {
             machine.spec = try await resolve(options, replacing: old.spec)
             machine.metadata.labels = options.labels
         }
-        if let name = change.image { try await setImage(name, of: &machine.spec) }
+        if !change.patch.isEmpty { try await apply(change.patch, to: &machine) }
+        if let name = change.image {
+            try await resolution.setImage(name, of: &machine.spec, tenant: tenant, requestID: requestID)
+        }
         if !change.command.isEmpty {
             machine.spec.program = machine.spec.program ?? Program(arguments: [])
             machine.spec.program?.arguments = change.command
@@ -53,13 +61,23 @@ struct TemplateResolution {
         guard machine.spec != old.spec else { return machine }
         try await context.validation(on: nil).check(machine.spec)
         try Caller.acting.check(creating: machine.spec, in: tenant)
-        if change.template == nil { try await context.grantSecrets(of: machine.spec, in: tenant, dryRun: dryRun) }
+        if change.template == nil, change.patch.isEmpty || !change.machine.isEmpty {
+            try await context.grantSecrets(of: machine.spec, in: tenant, mustExist: false, dryRun: dryRun)
+        }
         return machine
     }
 
     func imageDigest(of template: MachineSpec) async throws -> String? {
-        let status = try await image(of: template)?.status
+        let status = try await resolution.image(of: template)?.status
         return status?.origin?.manifestDigest ?? status?.digest
+    }
+
+    private func apply(_ patch: MachinePatch, to machine: inout VirtualMachine) async throws {
+        let (request, base) = try await resolution.request(for: machine, patch, tenant: tenant, requestID: requestID)
+        var spec = try await resolve(request, replacing: base)
+        try spec.keep(base, despite: patch, on: nil)
+        machine.spec = spec
+        machine.metadata.labels = request.labels
     }
 
     private func apply(_ asked: MachineChange, to machine: inout VirtualMachine) async throws {
@@ -80,35 +98,20 @@ struct TemplateResolution {
         }
     }
 
-    /// What the template has from its old image, it gets from the new one.
-    private func setImage(_ name: String, of spec: inout MachineSpec) async throws {
-        let old = try await image(of: spec)?.status.configuration ?? ImageConfiguration()
-        let image = try await resolution.image(named: name, tenant: tenant, requestID: requestID)
-        guard image.status.state == .ready else {
-            throw CoveyError(
-                .conflict, "image \(name) is \(image.status.state.rawValue)", remedy: "try again when it is ready")
-        }
-        let new = image.status.configuration
-        spec.image = name
-        spec.imageID = image.metadata.id
-        if let size = image.status.size { spec.fitRootDisk(to: size) }
-        if spec.health == old.healthCheck.map({ HealthCheck($0) }) {
-            spec.health = new.healthCheck.map { HealthCheck($0) }
-        }
-        if let words = spec.program?.arguments, !old.entrypoint.isEmpty, words.starts(with: old.entrypoint) {
-            spec.program?.arguments = new.entrypoint + words.dropFirst(old.entrypoint.count)
-        }
-    }
-
-    /// A writable volume that does not exist gets no id, and so is created for each replica. It stays that way.
+    /// A writable volume that does not exist gets no id, and so is created for each replica. A mount that the old template
+    /// has keeps its meaning, whichever volumes exist now.
     private func resolve(_ mounts: [VolumeMount], after old: MachineSpec?) async throws -> [VolumeMount] {
         var resolved: [VolumeMount] = []
         for given in mounts {
             let mount = VolumeMount(
                 volume: given.volume, path: MachineValidation.plain(given.path), readOnly: given.readOnly)
-            let wasOwn = old?.volumes.contains { $0.volume == mount.volume && $0.volumeID == nil } == true
+            let before = old?.volumes.first { $0.volume == mount.volume }
+            let wasOwn = before != nil && before?.volumeID == nil
             let exists = try await ifFound { try await repositories.volumes.named(mount.volume, tenant) } != nil
-            if mount.readOnly || exists && !wasOwn {
+            if let lost = before?.volumeID, !exists {
+                resolved.append(
+                    VolumeMount(volume: mount.volume, volumeID: lost, path: mount.path, readOnly: mount.readOnly))
+            } else if mount.readOnly || exists && !wasOwn {
                 resolved += try await resolution.volumes([mount], tenant: tenant)
             } else {
                 try context.validation.check(path: mount.path, of: "volume \(mount.volume)", isDevice: false)
@@ -116,10 +119,5 @@ struct TemplateResolution {
             }
         }
         return resolved
-    }
-
-    private func image(of spec: MachineSpec) async throws -> Image? {
-        guard let id = spec.imageID else { return nil }
-        return try await ifFound { try await repositories.images.get(id) }
     }
 }

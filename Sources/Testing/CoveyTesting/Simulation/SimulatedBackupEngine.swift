@@ -8,12 +8,14 @@ package final class SimulatedBackupEngine: BackupEngine {
     private struct Entry {
         var stored: StoredBackup
         var location: BackupLocation
-        var manifest: BackupManifest
-        var archive: [UInt8]
+        var manifest: (any VersionedManifest)?
+        var archive: [UInt8] = []
     }
 
     /// Is awaited between a backup's archive and its manifest.
     package let beforeManifest = CallbackSlot<@Sendable () async throws -> Void>()
+    /// Is awaited before an archive is read.
+    package let beforeRead = CallbackSlot<@Sendable (Backup) async throws -> Void>()
     private let entries = Mutex<[Entry]>([])
     private let pool = BlockingPool()
 
@@ -30,31 +32,37 @@ package final class SimulatedBackupEngine: BackupEngine {
         BackupListing(entries.withLock { $0.filter { $0.location == access.store.spec.location }.map(\.stored) })
     }
 
-    package func write(
-        _ backup: Backup, _ manifest: BackupManifest, to access: BackupAccess, archive: @escaping PipeTransfer
-    ) async throws {
+    package func write(_ backup: Backup, to access: BackupAccess, archive: @escaping PipeTransfer) async throws {
         let bytes = try await pool.run {
             let file = try openFile("/tmp", [.readWrite, .unnamed])
             try archive(file.raw)
             return try readFile("/proc/self/fd/\(file.raw)")
         }
-        var stored = StoredBackup(backup)
-        stored.archive = "archive"
-        let entry = Entry(stored: stored, location: access.store.spec.location, manifest: manifest, archive: bytes)
-        entries.withLock { $0.append(entry) }
-        try await beforeManifest.callback?()
-        entries.withLock { entries in
-            for index in entries.indices where entries[index].stored == entry.stored {
-                entries[index].stored.manifest = "manifest"
-            }
+        change(backup, in: access) { entry in
+            entry.stored.archive = "archive"
+            entry.archive = bytes
         }
     }
 
-    package func manifest(of stored: StoredBackup, in access: BackupAccess) throws -> BackupManifest {
-        try entry(stored.backup.id).manifest
+    package func write(_ backup: Backup, to access: BackupAccess, manifest: some VersionedManifest) async throws {
+        try await beforeManifest.callback?()
+        change(backup, in: access) { entry in
+            entry.stored.manifest = "manifest"
+            entry.manifest = manifest
+        }
+    }
+
+    package func manifest<Manifest: VersionedManifest>(
+        _: Manifest.Type, of stored: StoredBackup, in access: BackupAccess
+    ) throws -> Manifest {
+        guard let manifest = try entry(stored.backup.id).manifest as? Manifest else {
+            throw CoveyError(.corrupt, "the manifest of backup \(stored.backup.id) cannot be read")
+        }
+        return manifest
     }
 
     package func read(_ stored: StoredBackup, from access: BackupAccess, archive: @escaping PipeTransfer) async throws {
+        try await beforeRead.callback?(stored.backup)
         let bytes = try entry(stored.backup.id).archive
         try await pool.run {
             let file = try openFile("/tmp", [.readWrite, .unnamed])
@@ -65,6 +73,17 @@ package final class SimulatedBackupEngine: BackupEngine {
 
     package func remove(_ backups: [StoredBackup], from access: BackupAccess) {
         entries.withLock { $0.removeAll { backups.contains($0.stored) } }
+    }
+
+    private func change(_ backup: Backup, in access: BackupAccess, _ body: @Sendable (inout Entry) -> Void) {
+        entries.withLock { entries in
+            if let index = entries.firstIndex(where: { $0.stored.backup.id == backup.id }) {
+                return body(&entries[index])
+            }
+            var entry = Entry(stored: StoredBackup(backup), location: access.store.spec.location)
+            body(&entry)
+            entries.append(entry)
+        }
     }
 
     private func entry(_ id: BackupID) throws -> Entry {

@@ -34,9 +34,21 @@ extension SimulatedVMM: BackupVMM {
     package func abortCapture() {}
 
     package func copy(
-        _ disks: [DiskCopy], progress: @escaping @Sendable (Int64, Int64) -> Void
+        _ disks: [DiskCopy], pause: CopyPause?, progress: @escaping @Sendable (Int64, Int64) -> Void
     ) async throws {
-        for (disk, capture) in zip(disks, try capture(disks.map(\.serial), in: "", isIncremental: false)) {
+        let resumes = pause != nil && host.processes[handle.processName]?.cpusRun == true
+        let captures = try await UndoList.undoingOnFailure { undo in
+            if resumes {
+                undo.add { try await self.resume() }
+                stopCPUs()
+            }
+            try await pause?.whileStopped()
+            let captures = try capture(disks.map(\.serial), in: "", isIncremental: false)
+            if resumes { try await resume() }
+            return captures
+        }
+        await pause?.ended()
+        for (disk, capture) in zip(disks, captures) {
             let file = SharedDescriptor(try openFile(disk.path, [.writeOnly, .create, .exclusive]))
             try check("ftruncate", disk.path) { ftruncate(file.raw, off_t(capture.size)) }
             try await capture.read(on: BlockingPool()) { offset, _, bytes in

@@ -32,6 +32,15 @@ struct FieldCodec<Value: Sendable>: Sendable {
             encode: { $0.flatMap(encode) }, unitHint: unitHint)
     }
 
+    /// This value, or ``StackValue/unset`` for nil.
+    var orUnset: FieldCodec<Value?> {
+        var codec = FieldCodec<Value?>(
+            form: form, canonical: canonical, decode: { $0 == .unset ? .some(nil) : decode($0).map { .some($0) } },
+            encode: { $0.flatMap(encode) }, unitHint: unitHint)
+        if let fits { codec.fits = { $1 != .unset && fits($0, $1) } }
+        return codec
+    }
+
     /// The codec with a custom comparison of the existing and the declared value.
     func matching(_ matches: @escaping @Sendable (Value, Value) -> Bool) -> Self {
         var codec = self
@@ -87,6 +96,9 @@ enum Codecs {
             return declared.mac == nil || declared.mac == existing.mac
         }
     }
+
+    /// A VM cannot reorder its volumes, and does not need to.
+    static let volumes = volume.list.matching { Set($0) == Set($1) }
 
     /// The daemon never returns file contents, so only the guest paths are compared.
     static let files = FieldCodec<HostFile>.text { HostFile($0) }.list.matching { existing, declared in

@@ -12,8 +12,9 @@ extension MachineField {
         read: { $0.spec.restart }, create: { $0.restart = $1 }, update: { $0.restart = $1.new })
 
     package static let stopSignal = MachineField(
-        "stopSignal", flag: "stop-signal", Codecs.signal, example: "SIGINT",
+        "stopSignal", flag: "stop-signal", Codecs.signal.orUnset, example: "SIGINT",
         about: "Signal that stops the command (default: the image's, else SIGTERM).",
+        standard: .unset,
         read: { $0.spec.runtime?.stopSignal }, create: { $0.runtimeOptions.stopSignal = $1 })
 
     package static let stopTimeout = MachineField(

@@ -13,6 +13,7 @@ extension MachineField {
     package static let description = MachineField(
         "description", flag: "description", Codecs.string, example: "shop database",
         about: "A free-form description.",
+        standard: .unset,
         read: { $0.spec.description }, create: { $0.description = $1 }, update: { $0.description = $1.new })
 
     package static let protected = MachineField(

@@ -36,7 +36,7 @@ extension MachineField {
         about: "Egress policy: open, closed or RULE,… (HOST[:PORT], *.DOMAIN, CIDR[:PORT][/udp], [METHOD] URL).",
         standard: .text("network"), diff: .text("egress") { $0.egress?.description },
         read: { $0.spec.egress.map { EgressChoice.policy($0) } ?? .inherited },
-        create: { if case .policy(let policy) = $1 { $0.egress = policy } },
+        create: { if case .policy(let policy) = $1 { $0.egress = policy } else { $0.egress = nil } },
         update: { $0.egress = $1.new })
 
     package static let isolated = MachineField(
@@ -53,8 +53,9 @@ extension MachineField {
         update: { $0.networkLimit = $1.new ?? TrafficLimit() })
 
     package static let hostname = MachineField(
-        "hostname", flag: "hostname", Codecs.string, example: "db",
+        "hostname", flag: "hostname", Codecs.string.orUnset, example: "db",
         about: "The guest's host name (default: the VM's name).",
+        standard: .unset,
         read: { $0.spec.runtime?.hostname }, create: { $0.runtimeOptions.hostname = $1 })
 
     package static let extraHosts = MachineField(

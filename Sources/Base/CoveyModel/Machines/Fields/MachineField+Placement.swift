@@ -6,8 +6,9 @@ extension MachineField {
     ]
 
     package static let node = MachineField(
-        "node", flag: "node", Codecs.string, example: "berlin-1",
+        "node", flag: "node", Codecs.string.orUnset, example: "berlin-1",
         about: "Run on this node.",
+        standard: .unset,
         read: { $0.spec.placement?.node }, create: { $0.placement.node = $1 })
 
     package static let nodeLabels = MachineField(

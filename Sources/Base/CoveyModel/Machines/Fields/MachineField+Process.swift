@@ -8,7 +8,7 @@ extension MachineField {
         "command", flag: nil, Codecs.command, example: "nginx",
         about: "Replaces both the image's entrypoint and its command.",
         read: { $0.spec.program?.arguments ?? [] },
-        create: { if !$1.isEmpty { $0.program = Program(arguments: $1) } })
+        create: { $0.setCommand($1) })
 
     package static let entrypoint = MachineField(
         "entrypoint", flag: "entrypoint", Codecs.command, example: "/bin/sh",
@@ -46,7 +46,10 @@ extension MachineField {
         let codec = FieldCodec<SecretUse>.text { SecretUse($0).flatMap { $0.isFile == isFile ? $0 : nil } }
         return MachineField(
             name, flag: flag, codec.unordered, example: example, about: about,
-            read: { $0.spec.secrets.filter { $0.isFile == isFile } }, create: { $0.runtimeOptions.secrets += $1 },
+            read: { $0.spec.secrets.filter { $0.isFile == isFile } },
+            create: { request, uses in
+                request.runtimeOptions.secrets = request.runtimeOptions.secrets.filter { $0.isFile != isFile } + uses
+            },
             update: { change, uses in
                 change.secrets.added += uses.added
                 change.secrets.removed += uses.removed.map(\.target)
@@ -54,13 +57,15 @@ extension MachineField {
     }
 
     package static let user = MachineField(
-        "user", flag: "user", Codecs.string, example: "1000:1000",
+        "user", flag: "user", Codecs.string.orUnset, example: "1000:1000",
         about: "Run as NAME, UID, NAME:GROUP or UID:GID (default: the image's user).",
+        standard: .unset,
         read: { $0.spec.runtime?.user }, create: { $0.runtimeOptions.user = $1 })
 
     package static let workdir = MachineField(
-        "workdir", flag: "workdir", Codecs.absolutePath, example: "/srv",
+        "workdir", flag: "workdir", Codecs.absolutePath.orUnset, example: "/srv",
         about: "Absolute working directory; created if it is missing.",
+        standard: .unset,
         read: { $0.spec.runtime?.workingDirectory }, create: { $0.runtimeOptions.workingDirectory = $1 })
 
     package static let ulimits = MachineField(

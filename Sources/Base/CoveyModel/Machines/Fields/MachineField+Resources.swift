@@ -22,8 +22,9 @@ extension MachineField {
         read: { $0.spec.cpus }, create: { $0.cpus = $1 }, update: { $0.cpus = $1.new })
 
     package static let cpuLimit = MachineField(
-        "cpuLimit", flag: "cpu-limit", FieldCodec<CPULimit>.text { CPULimit($0) }, example: "0.5",
+        "cpuLimit", flag: "cpu-limit", FieldCodec<CPULimit>.text { CPULimit($0) }.orUnset, example: "0.5",
         about: "Limit the VM's CPU time to this many CPUs, such as 0.5.",
+        standard: .unset,
         read: { $0.spec.cpuLimit }, create: { $0.cpuLimit = $1 })
 
     package static let memory = MachineField(

@@ -19,7 +19,7 @@ extension MachineField {
         update: { $0.diskLimit = $1.new ?? TrafficLimit() })
 
     package static let volumes = MachineField(
-        "volumes", flag: "volume", Codecs.volume.list, example: "data:/var/lib/data",
+        "volumes", flag: "volume", Codecs.volumes, example: "data:/var/lib/data",
         about: "Mount a volume: NAME:PATH[:ro].",
         diff: .elsewhere,
         read: { $0.spec.declaredVolumes.filter { !$0.leaving } },
@@ -32,8 +32,9 @@ extension MachineField {
         read: { $0.spec.shares }, create: { $0.shares = $1 })
 
     package static let scratch = MachineField(
-        "scratch", flag: "scratch", Codecs.scratch, example: "1G:/scratch",
+        "scratch", flag: "scratch", Codecs.scratch.orUnset, example: "1G:/scratch",
         about: "Add a disk that is deleted with the VM: SIZE[:PATH] (default path: /scratch).",
+        standard: .unset,
         read: { $0.spec.scratch }, create: { $0.scratch = $1 })
 
     package static let tmpfs = MachineField(
@@ -52,9 +53,9 @@ extension MachineField {
         read: { $0.spec.files.map { HostFile("…", to: $0.path, mode: nil) } })
 
     package static let userData = MachineField(
-        "userData", flag: "user-data", Codecs.string.matching { _, _ in true }, example: "user-data.yaml",
+        "userData", flag: "user-data", Codecs.string.matching { _, _ in true }.orUnset, example: "user-data.yaml",
         about: "File of cloud-init user data for the first boot. The image must include cloud-init.",
-        isExported: false,
+        isExported: false, standard: .unset,
         read: { $0.spec.files.first { $0.path == "\(HostFile.seedDirectory)/user-data" }?.path })
 
     package static let readOnly = MachineField(

@@ -30,6 +30,8 @@ package struct MachineField: Sendable {
     package let create: @Sendable (inout MachineRequest, StackValue) -> Void
     /// Puts the step from an existing to a declared value into an update.
     package let update: @Sendable (inout MachineChange, StackValue?, StackValue) -> Void
+    /// Whether a ``MachinePatch`` can have it. The stack reader turns the other keys into these.
+    let isPatchable: Bool
     private let diff: Diff
 
     /// Describes an option.
@@ -55,6 +57,7 @@ package struct MachineField: Sendable {
         self.key = codec.fits.map { key.fitting($0) } ?? key
         self.flag = flag
         self.diff = diff
+        isPatchable = read != nil || create != nil
         self.read = { machine in
             guard let read, let value = read(machine) else { return nil }
             return codec.encode(value)

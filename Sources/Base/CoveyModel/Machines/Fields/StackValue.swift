@@ -7,6 +7,9 @@ package enum StackValue: Hashable, Sendable {
     case list([String])
     case map([String: String])
 
+    /// The value of a text that is not set.
+    package static let unset = StackValue.text("")
+
     /// The value on one line, for display.
     package var shown: String {
         switch self {

@@ -59,7 +59,7 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
             try await vm.store.updateStatus { if $0.migrated?.id != request.id { $0.migrated = outcome } }
         case .resumeMachine, .stopMachine, .killMachine, .deleteMachine, .buildImage, .deleteImage, .importKernel,
             .deleteKernel,
-            .createVolume, .resizeVolume, .deleteVolume, .deleteSnapshot, .backUpMachine:
+            .createVolume, .resizeVolume, .deleteVolume, .deleteSnapshot, .backUpMachine, .backUpStack:
             break
         }
     }
@@ -200,7 +200,7 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
         case .migrateMachine: return migrationVerdict(machine)
         case .deleteMachine: return nil
         case .buildImage, .deleteImage, .importKernel, .deleteKernel, .createVolume, .resizeVolume, .deleteVolume,
-            .deleteSnapshot, .backUpMachine:
+            .deleteSnapshot, .backUpMachine, .backUpStack:
             return Verdict(
                 state: .failed,
                 error: CoveyError(.internalError, "operation \(operation.spec.kind) does not apply to a VM"))
@@ -289,7 +289,7 @@ extension Operation {
             }
         case .createMachine, .startMachine, .restartMachine, .stopMachine, .killMachine, .deleteMachine, .pauseMachine,
             .resumeMachine, .suspendMachine, .buildImage, .deleteImage, .importKernel, .deleteKernel, .createVolume,
-            .resizeVolume, .deleteVolume, .deleteSnapshot, .backUpMachine:
+            .resizeVolume, .deleteVolume, .deleteSnapshot, .backUpMachine, .backUpStack:
             return nil
         }
     }

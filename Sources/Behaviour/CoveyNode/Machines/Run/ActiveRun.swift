@@ -24,6 +24,7 @@ final class ActiveRun: Sendable {
         var tasks: [Int: Task<Void, Never>] = [:]
         var lastTask = 0
         var member: MemberVMM?
+        var isPausedForBackup = false
     }
 
     let generation: Int64
@@ -98,6 +99,15 @@ final class ActiveRun: Sendable {
     func setPaused(_ isPaused: Bool) {
         note(.paused(isPaused))
         link.pause(isPaused)
+    }
+
+    /// Whether a stack's backup has stopped its CPUs, or is about to. The worker must not resume them.
+    var isPausedForBackup: Bool {
+        get { shared.withLock { $0.isPausedForBackup } }
+        set {
+            shared.withLock { $0.isPausedForBackup = newValue }
+            if !newValue { post(Reconcile()) }
+        }
     }
 
     /// Whether the guest cannot respond because its disks are being copied.

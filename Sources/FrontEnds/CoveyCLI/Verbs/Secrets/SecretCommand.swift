@@ -97,7 +97,7 @@ private struct SecretRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete secrets.",
         discussion: """
-            Running VMs lose them at once. A VM does not boot while one of its secrets is missing.
+            Running VMs lose them at once, and a warning names their users. A VM does not boot while one of its secrets is missing.
 
             Example: covey secret rm github
             """, aliases: ["delete"])
@@ -108,7 +108,10 @@ private struct SecretRemoveCommand: ClientVerb {
     func perform(with client: CoveyClient) async throws -> Int32 {
         try await forEach(secrets) { name in
             let secret = try await client.secrets.get(name)
-            try await client.secrets.delete(name)
+            let users = try await client.secrets.delete(name).map(\.description).joined(separator: ", ")
+            if !users.isEmpty {
+                Standard.error("warning: secret \(secret.metadata.name) is deleted, but still used by \(users)\n")
+            }
             try global.printed.mutated(secret, name: secret.metadata.name)
         }
     }

@@ -41,7 +41,7 @@ struct ServiceWait: Sendable {
                 }
                 if try Self.isFinished(service, asked: asked) { return service }
             }
-            guard .now - start < limit ?? .seconds(Int32.max), .now - lastChange < service.spec.replacementLimit else {
+            guard .now - start < limit ?? .seconds(Int32.max), .now - lastChange < service.longestStep else {
                 throw CoveyError(
                     .deadline, "service \(name) is still \(service.status.phase.rawValue)",
                     remedy: "it continues in the background; see covey service ls")
@@ -83,5 +83,13 @@ struct ServiceWait: Sendable {
         throw CoveyError(
             .failure, "service \(name) makes no progress: \(service.status.message ?? "unknown reason")",
             remedy: "it keeps trying; see covey service logs \(name), and then update or remove it")
+    }
+}
+
+extension ReplicatedService {
+    /// The longest time without a change of its status. A VM's disks are replicated or backed up in one step.
+    fileprivate var longestStep: Duration {
+        let copiesDisks = spec.backups != nil || spec.templates.contains { $0.replicationInterval != nil }
+        return spec.replacementLimit + (copiesDisks ? .seconds(3600) : .zero)
     }
 }

@@ -11,8 +11,9 @@ struct ApplyCommand: Verb {
         commandName: "apply",
         abstract: "Create or update networks, volumes, images, VMs and services from a stack file.",
         discussion: """
-            Missing resources are created and differing ones are updated. Settings that the file omits are left \
-            unchanged. After a failure, run the command again to continue.
+            It prints its plan, checks it, and then makes exactly those changes. A key that the file omits keeps its \
+            present value, also in a VM that is replaced and in a service; write KEY: !reset to remove one. It waits \
+            for every service of the file. After a failure, run the command again to continue.
 
               stack: shop
               networks:
@@ -44,7 +45,7 @@ struct ApplyCommand: Verb {
     @Flag(help: "Delete this stack's VMs, services and networks that the file no longer declares. Volumes are kept.")
     var prune = false
 
-    @Flag(help: "Recreate a VM if a key cannot be changed in place. Its root disk is lost.")
+    @Flag(help: "Recreate a VM if a key cannot be changed in place. Its root disk goes to the trash.")
     var replace = false
 
     @Flag(help: "Print the JSON Schema for stack files.")
@@ -65,24 +66,25 @@ struct ApplyCommand: Verb {
         let stack = try await BlockingPool("covey-stack").run { try StackInputs(file: file).resolve(declared) }
         return try await global.connect { client in
             let plan = try StackPlan(
-                stack, there: try await StackApplication.present(client),
+                stack, there: try await client.stackResources(),
                 StackPlan.Permissions(prunes: prune, replaces: replace))
             let columns: [Column<PlannedStep>] = [
                 Column("ACTION") { $0.action }, Column("KIND") { $0.kind }, Column("NAME") { $0.name },
                 Column("WHAT") { $0.fields.isEmpty ? "-" : $0.fields.map(\.text).joined(separator: "; ") },
             ]
-            let created = plan.steps.filter { $0.action == .create }.map(\.resource)
+            try global.printed.list(plan.steps.map { PlannedStep($0) }, columns) { "\($0.kind)/\($0.name)" }
             let application = StackApplication(
                 stack: stack.name, client: client, quiet: global.quiet,
-                plannedVolumes: created.filter { $0.kind == .volumes }.map(\.name),
-                plannedNetworks: created.filter { $0.kind == .networks }.map(\.name))
-            for step in plan.steps {
-                let waiting = try await application.carryOut(step, dryRun: dryRun)
-                if waiting.isEmpty || global.quiet { continue }
-                let fields = waiting.map(\.field).joined(separator: ", ")
-                Standard.error("note: \(fields) of \(step.resource.name) will change at its next start\n")
+                planned: plan.steps.filter { $0.action == .create }.map(\.resource))
+            for text in plan.steps.compactMap(\.imageNote) { application.note(text) }
+            try await application.check(plan, pulls: !dryRun)
+            guard !dryRun else { return 0 }
+            do { try await application.carryOut(plan) } catch {
+                // What it has created must be backed up in the right order too. The first failure is the one to report.
+                try? await application.declare(stack)
+                throw error
             }
-            try global.printed.list(plan.steps.map { PlannedStep($0) }, columns) { "\($0.kind)/\($0.name)" }
+            try await application.declare(stack)
             return 0
         }
     }
@@ -97,6 +99,20 @@ struct ApplyCommand: Verb {
             }
         }
         return try InputText.decode(bytes, path: file)
+    }
+}
+
+extension StackStep {
+    /// Says that a VM or service keeps an image whose name now means another.
+    fileprivate var imageNote: String? {
+        guard there?.hasOldImage == true, action != .remove, let image = resource.text("image"),
+            !differences.contains(where: { $0.field == "image" })
+        else { return nil }
+        let name = resource.name
+        let remedy =
+            resource.kind == .services
+            ? "covey service update \(name) --image \(image)" : "covey vm rm -f \(name), and apply again"
+        return "\(name) keeps the image that was named \(image); for the new one: \(remedy)"
     }
 }
 
@@ -123,6 +139,7 @@ struct PlannedStep: Encodable {
             // Env files usually hold secrets.
             let hidesValues = difference.field == "env" && step.resource.fields["envFile"] != nil
             func shown(_ value: StackValue) -> String {
+                if value == .unset { return "none" }
                 guard hidesValues, case .map(let pairs) = value else { return value.shown }
                 return StackValue.list(pairs.keys.sorted()).shown
             }

@@ -25,7 +25,7 @@ struct ExportCommand: Verb {
         let chosen = name ?? stack ?? "exported"
         try Names.checkLabel(chosen, kind: "stack")
         return try await global.connect { client in
-            let all = try await StackApplication.present(client)
+            let all = try await client.stackResources()
             let resources = all.filter { stack == nil || $0.stack == stack || $0.kind == .images }
             guard stack == nil || resources.contains(where: { $0.kind != .images }) else {
                 throw CoveyError(

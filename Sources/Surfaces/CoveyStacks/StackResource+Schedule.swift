@@ -1,18 +1,13 @@
 internal import CoveyModel
 
 extension StackResource {
-    /// It with the failover options and the backup schedule that it leaves out, and that an existing one has.
-    package func keepingProtection(of existing: StackResource?) -> StackResource {
-        var keys: [String] = []
-        if fields["backupEvery"] != .text("none") { keys += StackField.backupSchedule.map(\.name) }
-        if fields["onPartition"] != .text(PartitionPolicy.keep.rawValue),
-            existing?.fields["onPartition"] == .text(PartitionPolicy.stop.rawValue)
-        {
-            keys +=
-                fields["replicate"] == .text("none") ? ["onPartition"] : ["onPartition", "replicate", "maxReplicaAge"]
-        }
+    /// It with those keys of an existing one's backup schedule that it leaves out.
+    package func keepingSchedule(of existing: StackResource?) -> StackResource {
+        guard fields["backupEvery"] != .text("none") else { return self }
         var merged = self
-        for key in keys where fields[key] == nil { merged.fields[key] = existing?.fields[key] }
+        for key in StackField.backupSchedule.map(\.name) where fields[key] == nil {
+            merged.fields[key] = existing?.fields[key]
+        }
         return merged
     }
 

@@ -1,0 +1,46 @@
+/// The names of a restored stack's resources. Those of a second stack beside the original begin with its own name.
+package struct StackNames: Sendable {
+    private let original: String
+    package let stack: String
+    private let services: [String]
+
+    /// - Parameter name: Nil is the name that it had.
+    package init(_ manifest: StackManifest, as name: String?) {
+        original = manifest.name
+        stack = name ?? manifest.name
+        services = manifest.services.map(\.metadata.name)
+    }
+
+    package var isCopy: Bool { stack != original }
+
+    /// The name of a VM, a service or a network.
+    package func name(_ old: String) -> String {
+        guard isCopy else { return old }
+        let rest = old.dropFirst(original.count)
+        let hasPrefix = old.hasPrefix(original) && [nil, "-", "_"].contains(rest.first)
+        return hasPrefix ? stack + rest : "\(stack)-\(old)"
+    }
+
+    /// A replica finds its volume by the name of its service.
+    package func volume(_ old: String) -> String {
+        guard let service = services.first(where: { old.hasPrefix("\($0)-") }) else { return name(old) }
+        return name(service) + old.dropFirst(service.count)
+    }
+
+    package func labels(_ old: [String: String]) -> [String: String] {
+        guard isCopy else { return old }
+        var labels = old
+        for key in [Metadata<VirtualMachine>.stackLabel, ComposeLabel.project] where old[key] != nil {
+            labels[key] = stack
+        }
+        labels[ReplicatedService.label] = old[ReplicatedService.label].map(name)
+        return labels
+    }
+
+    package func declaration(_ old: StackDeclaration) -> StackDeclaration {
+        var declaration = StackDeclaration()
+        for (workload, after) in old.workloads { declaration.workloads[name(workload)] = after.map(name) }
+        declaration.volumes = old.volumes.map(volume)
+        return declaration
+    }
+}

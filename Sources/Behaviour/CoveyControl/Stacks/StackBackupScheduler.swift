@@ -1,0 +1,53 @@
+internal import CoveyModel
+internal import CoveyRepositories
+internal import Logging
+
+/// Requests the scheduled backups of stacks.
+struct StackBackupScheduler: Sendable {
+    /// The wall clock may jump, a stack may get members, and the leader of a backup may fall silent.
+    private static let longestWait = Duration.seconds(60)
+    /// How often it looks without any schedule, since an old etcd may lose an event.
+    private static let resync = Duration.seconds(300)
+
+    let repositories: Repositories
+    let node: NodeID
+    let now: @Sendable () -> Timestamp
+    let clock: StoreClock
+    let logger: Logger
+
+    /// Runs until it is cancelled. Errors: the store's.
+    func run() async throws {
+        while true {
+            let listing = try await repositories.stacks.list()
+            var wait = Self.resync
+            for record in listing.items {
+                guard let due = record.nextBackup(at: now())?.since(now()) else { continue }
+                if due <= .zero { try await request(record) }
+                wait = min(wait, Self.longestWait, due > .zero ? due : Self.longestWait)
+            }
+            try await repositories.stacks.waitForChange(
+                after: listing.revision, until: clock.elapsed() + wait, clock: clock)
+        }
+    }
+
+    private func request(_ seen: StackRecord) async throws {
+        let stacks = repositories.stacks
+        let tenant = try Tenant(seen.metadata.tenant)
+        let name = seen.metadata.name
+        guard try await stacks.runningBackup(of: seen, from: node) == nil else { return }
+        // A backup's result is stored before its operation ends.
+        guard let record = try await stacks.record(tenant, name), let schedule = record.spec.backups,
+            let due = record.nextBackup(at: now()), due <= now()
+        else { return }
+        // Backups of a stack that was taken down would push its history out.
+        let members = try await stacks.members(tenant, name)
+        guard !members.isEmpty else { return }
+        do {
+            _ = try await stacks.requestBackup(
+                of: members, in: tenant, store: schedule.store, scheduled: true, from: node,
+                requestID: "backup-\(record.metadata.id)-\(record.metadata.generation)")
+        } catch let error as CoveyError where ![.unavailable, .outcomeUnknown].contains(error.code) {
+            logger.warning("cannot request a stack's backup", metadata: ["stack": "\(name)", "error": "\(error)"])
+        }
+    }
+}

@@ -1,0 +1,88 @@
+internal import CoveyModel
+internal import CoveyRepositories
+internal import CoveySystem
+
+/// Backs up this node's VMs and volumes of a stack. The nodes meet through the stages of their operations.
+struct StackBackupShare: Sendable {
+    /// How long it waits for nodes that are still copying the disks of stopped VMs.
+    private static let readyLimit = Duration.seconds(3600)
+    private static let pollInterval = Duration.seconds(2)
+
+    let operation: Operation
+    let request: StackBackupRequest
+    let share: StackBackupRequest.Share
+    let services: NodeServices
+    let writer: BackupWriter
+    let uploads: Turns<String>
+
+    private var node: NodeContext { services.node }
+    private var repositories: Repositories { services.host.repositories }
+
+    func run() async throws {
+        let tenant = operation.metadata.tenant
+        let access = try await writer.access(to: request.store, in: Tenant(tenant))
+        let group = GroupCopy(
+            copies: services.diskCopies, machines: share.machines.keys.compactMap { MachineID($0) },
+            volumes: share.volumes.keys.compactMap { VolumeID($0) }, meet: meet)
+        try await group.withCopies { copies in
+            try node.faults.reach("backup.copied")
+            guard Set(copies.machines.flatMap(\.volumes.keys)) == share.mounted else {
+                throw CoveyError(.conflict, "a VM of the stack has changed its volumes meanwhile", remedy: "try again")
+            }
+            try await uploads.run(tenant) {
+                for disks in copies.machines {
+                    guard let id = share.machines["\(disks.machine.metadata.id)"] else { continue }
+                    try await writer.upload(disks, as: id, stack: request.whole.with(.machine), to: access)
+                }
+                for (volume, path) in copies.volumes {
+                    guard let id = share.volumes["\(volume)"] else { continue }
+                    try await writer.upload(
+                        [(BackupArchive.volume(0), path)], as: id, of: request.whole, takenAt: copies.takenAt,
+                        to: access)
+                }
+            }
+        }
+    }
+
+    @Sendable private func meet(_ step: GroupPause.Step) async throws {
+        let others = share.peers.filter { $0 != operation.metadata.id }
+        guard !others.isEmpty else { return }
+        let stage = OperationStage(name: step.rawValue, state: .done)
+        try await repositories.operations.updateStatus(operation.metadata.id) { status in
+            if !status.stages.contains(stage) { status.stages.append(stage) }
+        }
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            defer { group.cancelAll() }
+            group.addTask { for peer in others { try await wait(for: peer, toReach: stage) } }
+            group.addTask { try await watchLeader() }
+            try await group.next()
+        }
+    }
+
+    private func wait(for peer: OperationID, toReach stage: OperationStage) async throws {
+        let operations = repositories.operations
+        var metadata = operation.metadata
+        metadata.id = peer
+        for try await _ in operations.watch(metadata) {
+            // The leader may not have created it yet.
+            guard let status = try await ifFound({ try await operations.get(peer) })?.status else { continue }
+            if status.state == .failed || status.state == .cancelled {
+                throw status.error ?? CoveyError(.cancelled, "another node's share was cancelled")
+            }
+            if status.stages.contains(stage) { return }
+        }
+        throw CancellationError()
+    }
+
+    /// Returns only by throwing. A leader that is present cancels this share if another node falls silent.
+    private func watchLeader() async throws {
+        let deadline = node.clock.uptime() + Self.readyLimit
+        while node.clock.uptime() < deadline {
+            try await node.clock.sleep(Self.pollInterval)
+            guard try await repositories.nodes.present().union([node.id]).contains(share.leader) else {
+                throw CoveyError(.failure, "the node that leads the backup sends no heartbeats")
+            }
+        }
+        throw CoveyError(.deadline, "the other nodes were not ready for the backup within \(Self.readyLimit.text)")
+    }
+}

@@ -1,0 +1,33 @@
+internal import CoveyClient
+internal import CoveyModel
+internal import CoveyStacks
+
+extension CoveyClient {
+    /// Everything that exists, as a stack would declare it.
+    func stackResources() async throws -> [StackResource] {
+        let networks = try await networks.list().filter { !$0.spec.deleting }
+        let volumes = try await volumes.list().filter { !$0.spec.deleting }
+        let images = try await images.list()
+        func workload(_ spec: MachineSpec, _ make: (_ entrypoint: [String]) -> StackResource) -> StackResource {
+            let image = images.first { $0.metadata.id == spec.imageID }
+            var resource = make(image?.status.configuration.entrypoint ?? [])
+            resource.hasOldImage = images.contains {
+                $0.metadata.name == spec.image && $0.contentKey != image?.contentKey
+            }
+            return resource
+        }
+        var workloads: [StackResource] = []
+        for machine in try await machines.list() where !machine.spec.deleting && machine.spec.service == nil {
+            workloads.append(workload(machine.spec) { StackResource(machine, entrypoint: $0) })
+        }
+        do {
+            for service in try await services.list() where !service.spec.deleting {
+                workloads.append(workload(service.spec.current.machine) { StackResource(service, entrypoint: $0) })
+            }
+        } catch let error as CoveyError where error.code == .denied || error.code == .unsupported {
+            // A daemon or a role from before services can still apply the other kinds.
+        }
+        return networks.map { StackResource($0) } + volumes.map { StackResource($0) }
+            + images.map { StackResource($0) } + workloads
+    }
+}

@@ -1,0 +1,41 @@
+package import CoveyAPI
+internal import CoveyModel
+internal import CoveyRepositories
+package import GRPCCore
+
+extension VirtualMachineService {
+    package func replace(
+        request: Covey_V1_ReplaceVirtualMachineRequest, context call: ServerContext
+    ) async throws -> Covey_V1_VirtualMachineMutation {
+        let old = try await machine(request.tenant, request.name)
+        try old.checkReplaceable(at: request.hasExpectedRevision ? request.expectedRevision : nil)
+        let replacement = try await MachineReplacement(
+            of: old, MachinePatch(request.patch), context, requestID: context.requestID(request.requestID),
+            dryRun: request.dryRun)
+        try await replacement.check()
+        if request.dryRun { return mutation(replacement.successor, nil) }
+        // A caller that leaves must not leave the VM deleted.
+        let made = try await Task { try await replacement.carryOut() }.value
+        return mutation(made.machine, made.operation)
+    }
+}
+
+extension VirtualMachine {
+    fileprivate func checkReplaceable(at revision: Int64?) throws(CoveyError) {
+        let name = metadata.name
+        let resource = ResourceReference("vm", name)
+        try checkIsNoReplica()
+        guard spec.task == nil, spec.pool == nil, !spec.deleting else {
+            throw CoveyError(
+                .conflict, "vm \(name) belongs to a task or a pool, or is being deleted", resource: resource)
+        }
+        guard !spec.isProtected else {
+            throw CoveyError(
+                .conflict, "vm \(name) is protected against deletion",
+                remedy: "remove the protection first: covey vm protect --off \(name)", resource: resource)
+        }
+        guard let revision, revision != metadata.revision else { return }
+        throw CoveyError(
+            .conflict, "vm \(name) has changed meanwhile", remedy: "review it, and try again", resource: resource)
+    }
+}

@@ -1,0 +1,104 @@
+internal import CoveyAPI
+internal import CoveyModel
+internal import CoveyRepositories
+internal import GRPCCore
+internal import SwiftProtobuf
+
+/// `covey.v1.Stacks`.
+struct StackService: Covey_V1_Stacks.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Stacks",
+        [
+            RPC("List", .tenant((.vm, .read), (.service, .read), (.volume, .read)), .get("stacks")),
+            RPC("Declare", .tenant((.vm, .change), (.vm, .use)), .post("stacks/{name}/declare")),
+        ], models: [ModelForm(Covey_V1_Stack.self, StackSummary.init)])
+
+    let context: ServiceContext
+    private var stacks: Stacks { context.repositories.stacks }
+
+    func list(request: Covey_V1_ListStacksRequest, context call: ServerContext) async throws
+        -> Covey_V1_ListStacksResponse
+    {
+        let found = try await context.stacks(in: Tenant(named: request.tenant))
+        let page = try Page(found, size: request.pageSize, token: request.pageToken) { $0.name }
+        return .with {
+            $0.items = page.items.map { Covey_V1_Stack($0) }
+            $0.nextPageToken = page.next
+        }
+    }
+
+    func declare(request: Covey_V1_DeclareStackRequest, context call: ServerContext) async throws
+        -> Covey_V1_DeclareStackResponse
+    {
+        let repositories = context.repositories
+        let tenant = try Tenant(named: request.tenant)
+        let declaration = request.declaration
+        try Names.checkLabel(request.name, kind: "stack")
+        try declaration.check()
+        try await repositories.nodes.require(.stackBackups)
+        if try await stacks.record(tenant, request.name)?.spec.declaration == declaration { return .init() }
+        // A declared resource is copied by the stack's schedule.
+        let workloads =
+            try await repositories.machines.list(tenant).items
+            + repositories.services.list(tenant).items.map(\.template)
+        let declared = workloads.filter { declaration.workloads[$0.metadata.name] != nil }
+        guard !declared.isEmpty else { throw CoveyError.notFound("stack", request.name) }
+        for machine in declared { try context.checkUse(of: machine.spec, "vm \(machine.metadata.name)", in: tenant) }
+        for volume in try await repositories.volumes.list(tenant).items
+        where declaration.volumes.contains(volume.metadata.name) {
+            try await context.checkUse(of: volume, writes: false, in: tenant)
+        }
+        try await stacks.change(tenant, request.name) { $0.spec.declaration = declaration }
+        return .init()
+    }
+}
+
+extension ServiceContext {
+    /// A tenant's stacks that have a member, a schedule or an unfinished restore.
+    func stacks(in tenant: Tenant) async throws -> [StackSummary] {
+        try await repositories.stacks.survey(tenant)
+            .filter { !$0.members.isEmpty || $0.record?.spec.backups != nil || $0.record?.spec.restore != nil }
+            .map { StackSummary($0.members, $0.record, tenant: "\(tenant)", at: repositories.now()) }
+    }
+
+    /// A stack by its name in a request, for a call that copies its disks.
+    func stack(_ name: String, in tenant: Tenant, mayBeEmpty: Bool = false) async throws -> StackMembers {
+        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a stack") }
+        try await repositories.nodes.require(.stackBackups)
+        let members = try await repositories.stacks.members(tenant, name)
+        guard !members.isEmpty || mayBeEmpty else {
+            throw CoveyError.notFound("stack", name, remedy: "list them with covey stack ls")
+        }
+        for machine in members.machines + members.services.map(\.template) {
+            try checkUse(of: machine.spec, "vm \(machine.metadata.name)", in: tenant)
+        }
+        for volume in members.volumes { try await checkUse(of: volume, writes: false, in: tenant) }
+        return members
+    }
+
+    /// The stacks of all tenants that have a schedule or have had a backup.
+    func stacksWithBackups() async throws -> [(members: StackMembers, record: StackRecord)] {
+        func hasBackups(_ record: StackRecord) -> Bool { record.spec.backups != nil || record.status.operation != nil }
+        var found: [(members: StackMembers, record: StackRecord)] = []
+        for tenant in Set(try await repositories.stacks.list().items.filter(hasBackups).map(\.metadata.tenant)).sorted()
+        {
+            for case (let members, let record?) in try await repositories.stacks.survey(Tenant(tenant))
+            where hasBackups(record) {
+                found.append((members, record))
+            }
+        }
+        return found
+    }
+
+    /// A warning for each stack whose backups need attention, if the caller may read it.
+    func unprotectedStacks() async throws -> [String] {
+        try await stacksWithBackups().compactMap { members, record in
+            let tenant = try Tenant(record.metadata.tenant)
+            guard Caller.acting.may(Permission(.vm, .read), in: tenant) else { return nil }
+            let name = tenant == .standard ? members.name : "\(tenant)/\(members.name)"
+            return StackSummary(members, record, tenant: "\(tenant)", at: repositories.now()).warning.map {
+                "stack \(name): \($0)"
+            }
+        }
+    }
+}
