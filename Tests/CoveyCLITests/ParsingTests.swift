@@ -30,7 +30,7 @@ import Testing
         ["backup", "store", "add", "s", "/b", "--password-file", "key"], ["backup", "store", "ls"],
         ["backup", "store", "rm", "s"], ["backup", "create", "db"], ["backup", "schedule", "db", "--off"],
         ["backup", "ls"], ["backup", "inspect", "id"], ["backup", "verify", "id"], ["backup", "restore", "id"],
-        ["backup", "rm", "id"],
+        ["backup", "rm", "id"], ["stack", "ls"],
         ["tenant", "set", "ci", "--allow", "none"], ["login", "https://a"], ["context", "ls"], ["context", "use", "a"],
         ["context", "rm", "a"], ["auth", "whoami"], ["auth", "can-i", "create", "vm"], ["auth", "ca"],
         ["auth", "exchange"],
@@ -127,7 +127,7 @@ import Testing
                     "vm", "image", "kernel", "volume", "network", "node", "registry", "operation", "config", "system",
                     "workspace", "snapshot", "pool", "cluster", "tenant", "quota", "audit", "context", "auth", "token",
                     "service",
-                    "role", "task", "docker", "e2b", "backup", "secret", "trash",
+                    "role", "task", "docker", "e2b", "backup", "secret", "trash", "stack",
                 ]
                 .contains(
                     words[0])

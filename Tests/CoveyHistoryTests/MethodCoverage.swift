@@ -49,6 +49,10 @@ enum MethodCoverage {
             "they need restic, and change no existing disk; BackupTests and LongBackupTests run them",
             "Backups/RemoveStore Backups/Verify"
         ),
+        (
+            "the ledger cannot follow a whole stack; the stack scenarios of HistoryTests run them under power cuts",
+            "Stacks/Declare Backups/CreateStack Backups/ScheduleStack Backups/RestoreStack Backups/RestoreVolumes"
+        ),
         ("it gives up what the histories demand; HistoryTests/unreplicatedWriter runs it", "Volumes/Unprotect"),
         (
             "they need etcd members and the CA, which simulated hosts lack; LongClusterTests runs them",

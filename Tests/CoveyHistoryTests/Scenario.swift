@@ -32,11 +32,27 @@ final class Scenario {
     /// Runs a command on a host that is on, and returns its output, or its error if it is to fail.
     @discardableResult
     func covey(_ line: String, exits code: Int32 = 0) async throws -> String {
-        let host = try #require(fleet.hosts.first { !off.contains($0) })
-        let reply = try await fleet.covey(line.split(separator: " ").map(String.init), on: host)
+        let reply = try await attempt(line)
         try #require(reply.code == code, "covey \(line): \(reply.error)")
         return code == 0 ? reply.output : reply.error
     }
+
+    /// The same, however it ends.
+    func attempt(_ line: String) async throws -> Reply {
+        let host = try #require(fleet.hosts.first { !off.contains($0) })
+        return try await simulated.complete(line.split(separator: " ").map(String.init), on: host)
+    }
+
+    /// Runs a command while a host loses its power after some calls to the store.
+    func attempt(_ line: String, cutting host: String, after calls: Int) async throws -> (reply: Reply, wasCut: Bool) {
+        try await fleet.doom(host, delay: calls)
+        let reply = try await attempt(line)
+        let wasCut = try simulated.endDoom(of: host)
+        if wasCut { try await powerOff(host) }
+        return (reply, wasCut)
+    }
+
+    var simulated: SimulatedFleet { get throws { try #require(fleet as? SimulatedFleet) } }
 
     func addStore(at directory: String) async throws {
         try await covey(
@@ -45,9 +61,14 @@ final class Scenario {
     }
 
     @discardableResult
-    func apply(_ file: String, exits code: Int32 = 0) async throws -> String {
+    func apply(_ file: String, _ options: String = "", exits code: Int32 = 0) async throws -> String {
+        try await covey("apply --replace \(options) -f \(store(file))", exits: code)
+    }
+
+    /// Returns the path of a stack file.
+    func store(_ file: String) throws -> String {
         try writeFileAtomically("\(fleet.directory)/stack.yaml", Array(file.utf8))
-        return try await covey("apply --replace -f \(fleet.directory)/stack.yaml", exits: code)
+        return "\(fleet.directory)/stack.yaml"
     }
 
     func list<Item: Decodable>(_ line: String) async throws -> [Item] {
@@ -103,6 +124,14 @@ final class Scenario {
     func powerOff(_ host: String) async throws {
         try await fleet.apply(.powerOff, to: host)
         off.insert(host)
+    }
+
+    func powerOn(_ host: String) async throws {
+        try await fleet.apply(.start, to: host)
+        off.remove(host)
+        try await until("\(host) is back") { records in
+            records.nodes.allSatisfy { $0.status.conditions.contains { $0.type == "Ready" && $0.state == .yes } }
+        }
     }
 
     /// Writes `marker` followed by a text to a VM's first volume, or to its root disk.

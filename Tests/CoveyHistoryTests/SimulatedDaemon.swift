@@ -47,6 +47,9 @@ struct SimulatedDaemon: Sendable {
     private var paths: DaemonPaths { node.paths }
     private var logger: Logger { node.logger }
 
+    /// Shared by all hosts.
+    private var secretKeys: NodeKeyRing { NodeKeyRing(directory: "\(parentFolder(node.root))/secret-keys", peers: nil) }
+
     private var clock: NodeClock {
         let etcd = node.etcd
         return NodeClock(
@@ -109,6 +112,7 @@ struct SimulatedDaemon: Sendable {
             bootID: machine.bootID,
             makeHostKey: { SSHKeyPair(seed: Array(0..<32), publicKey: Array(32..<64), check: 1, comment: "") })
         host.backups = node.backups
+        host.secretKeys = secretKeys
         host.settings.trashTime = .seconds(300)
         host.diskLeft = { [paths] in try freeSpace(in: paths.machines) }
         return host
@@ -120,11 +124,12 @@ struct SimulatedDaemon: Sendable {
             registries: RegistryAccess(folder: paths.credentials),
             layers: RegistryImages(blobs: "\(paths.images)/blobs", credentials: paths.credentials),
             catalogs: NoCatalogs())
-        let settings = ServerSettings(
+        var settings = ServerSettings(
             socket: paths.socket, node: node.id,
             version: DaemonVersion(
                 version: CoveyVersion.current, commit: nil, instance: "\(node.instance)", root: node.root),
             limits: MachineLimits(cpus: 8, memory: .gibibytes(8)))
+        settings.secretKeys = secretKeys
         return try APIServer(
             settings: settings, repositories: repositories, gateway: gateway, ids: IdentifierSource(time: clock.now),
             cluster: isMember ? Membership(identity: node.identity, etcd: node.etcd) : nil, peers: peers, logger: logger

@@ -6,6 +6,7 @@ import CoveyHistories
 import CoveyModel
 import CoveyPKI
 import CoveyRepositories
+import CoveyServer
 import CoveySystem
 import CoveyTesting
 import CoveyVMM
@@ -21,6 +22,7 @@ final class SimulatedFleet: Fleet {
 
     let directory = "/tmp/cvy-h-\(UInt32.random(in: .min ... .max))"
     let hosts: [String]
+    let backups = SimulatedBackupEngine()
     private let etcd = SimulatedEtcd()
     private let nodes: [SimulatedNode]
     private let found = Mutex<Violation?>(nil)
@@ -35,9 +37,8 @@ final class SimulatedFleet: Fleet {
     private init(count: Int) throws {
         let ca = try CertificateAuthority(name: "test", now: Date())
         let network = "127.\(Int.random(in: 1...254)).\(Int.random(in: 0...255))"
-        let backups = SimulatedBackupEngine()
         hosts = Array(["a", "b", "c", "d", "e"].prefix(count))
-        nodes = try hosts.enumerated().map { [directory, etcd] number, name in
+        nodes = try hosts.enumerated().map { [directory, etcd, backups] number, name in
             try SimulatedNode(
                 name, address: try #require(IPAddress("\(network).\(number + 1)")), ca: ca, in: directory, etcd: etcd,
                 backups: backups)
@@ -155,6 +156,39 @@ final class SimulatedFleet: Fleet {
         if getenv("COVEY_HISTORY_LOG") != nil { print("\(host)$ covey \(words.joined(separator: " ")): \(reply)") }
         return reply
     }
+
+    /// The same for a command that polls on the real clock, which it is given time for.
+    func complete(_ words: [String], on host: String) async throws -> Reply {
+        let socket = try node(host).paths.socket
+        let streams = Shared<[Int32: String]>([:])
+        let code = Shared<Int32?>(nil)
+        let command = Task {
+            let result = await CommandLineProgram.run(arguments: ["--host", "unix:\(socket)"] + words) { file, text in
+                streams.use { $0[file, default: ""] += text }
+            }
+            code.use { $0 = result }
+        }
+        defer { command.cancel() }
+        let end = etcd.clock.now.advanced(by: .seconds(900))
+        try await rest()
+        while code.use({ $0 == nil }), etcd.clock.now < end {
+            try await tick(.milliseconds(500))
+            if code.use({ $0 == nil }) { try await Task.sleep(for: .milliseconds(20)) }
+        }
+        let reply = streams.use { Reply(code: code.use { $0 }, output: $0[1] ?? "", error: $0[2] ?? "") }
+        if getenv("COVEY_HISTORY_LOG") != nil { print("\(host)$ covey \(words.joined(separator: " ")): \(reply)") }
+        return reply
+    }
+
+    func createSecret(_ name: String) async throws {
+        let keys = NodeKeyRing(directory: "\(directory)/secret-keys", peers: nil)
+        _ = try await SecretVault(try await etcd.open(etcd.store), keys: keys).create(
+            .standard, name: name, labels: [:], spec: SecretSpec(hosts: []), value: SecretValue("value"),
+            requestID: "\(UUID())")
+    }
+
+    /// Whether a host has lost its power since ``doom(_:delay:)``, which then ends.
+    func endDoom(of host: String) throws -> Bool { try node(host).endDoom() }
 
     func launch(_ words: [String], on host: String) async throws {
         let arguments = ["--host", "unix:\(try node(host).paths.socket)"] + words

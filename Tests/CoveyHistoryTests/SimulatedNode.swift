@@ -106,6 +106,14 @@ final class SimulatedNode: Sendable {
 
     func doom(afterCalls count: Int) { state.withLock { $0.callsLeft = count } }
 
+    /// Returns whether its power was cut.
+    func endDoom() -> Bool {
+        state.withLock { state in
+            state.callsLeft = nil
+            return !state.isOn
+        }
+    }
+
     func powerOff() async throws {
         cutPower()
         await stop(killing: true)

@@ -97,7 +97,7 @@ struct QEMUDiskTests {
 
             let path = "\(run.folder)/copy"
             try await write("-P 9 3M 64k")
-            try await vmm.copy([DiskCopy(serial: "data", to: path)]) { _, _ in }
+            try await vmm.copy([DiskCopy(serial: "data", to: path)], pause: nil) { _, _ in }
             #expect(try runTool(["cmp", "\(run.folder)/disk1", path]) == 0)
             #expect(try FileFacts(path).allocated < 512 << 10)
             #expect(try await changes() == [3 << 20])

@@ -61,14 +61,15 @@ struct ResticTests {
             let data = (0..<100_000).map { _ in UInt8.random(in: 0...255) }
             let failure = CoveyError(.conflict, "the disk is gone")
             await #expect(throws: failure) {
-                try await restic.write(backup, manifest, to: store) { pipe in
+                try await restic.write(backup, to: store) { pipe in
                     try writeAll(pipe, data)
                     throw failure
                 }
             }
             #expect(try listFolder("\(directory)/store/snapshots") + listFolder("\(directory)/store/locks") == [])
 
-            try await restic.write(backup, manifest, to: store) { try writeAll($0, data) }
+            try await restic.write(backup, to: store) { try writeAll($0, data) }
+            try await restic.write(backup, to: store, manifest: manifest)
             let listed = try #require(try await restic.list(store).backups.first)
             #expect(listed.backup == backup && listed.isComplete)
             // No lock can be written, as in a read-only store.
@@ -103,7 +104,8 @@ struct ResticTests {
             let store = try access("\(directory)/store")
             _ = try await restic.prepare(store)
             let (backup, manifest) = try backup()
-            try await restic.write(backup, manifest, to: store) { try writeAll($0, Array("data".utf8)) }
+            try await restic.write(backup, to: store) { try writeAll($0, Array("data".utf8)) }
+            try await restic.write(backup, to: store, manifest: manifest)
             let listing = try await restic.list(store)
             #expect(listing.gap == nil)
             let stored = try #require(listing.backups.first)

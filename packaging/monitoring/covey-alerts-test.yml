@@ -33,6 +33,10 @@ tests:
         values: 0x60 1x60
       - series: covey_backup_failed{job="covey",instance="a",tenant="default",vm="db"}
         values: 0x60 1x60
+      - series: covey_stack_backup_failed{job="covey",instance="a",tenant="default",stack="shop"}
+        values: 0x60 1x60
+      - series: covey_stack_backup_overdue{job="covey",instance="a",tenant="default",stack="shop"}
+        values: 0x60 1x60
       - series: covey_backup_overdue{job="covey",instance="a",tenant="default",vm="db"}
         values: 0x60 1x60
       - series: covey_volume_unprotected{job="covey",instance="a",tenant="default",volume="data"}
@@ -73,6 +77,8 @@ tests:
           - {labels: '{alertname="CoveyBackupOverdue"}', value: 1}
           - {labels: '{alertname="CoveyVolumeUnprotected"}', value: 1}
           - {labels: '{alertname="CoveyVolumeBackupOverdue"}', value: 1}
+          - {labels: '{alertname="CoveyStackBackupFailed"}', value: 1}
+          - {labels: '{alertname="CoveyStackBackupOverdue"}', value: 1}
           - {labels: '{alertname="CoveyQuotaAlmostUsed"}', value: 1}
           - {labels: '{alertname="CoveyTaskAttemptsLost"}', value: 1}
           - {labels: '{alertname="CoveyAPIErrors"}', value: 1}

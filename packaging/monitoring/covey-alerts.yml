@@ -93,6 +93,18 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No VM backs up the volume {{ $labels.tenant }}/{{ $labels.volume }}. See covey volume inspect.
+      - alert: CoveyStackBackupFailed
+        expr: max by (job, tenant, stack) (covey_stack_backup_failed) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The last backup of the stack {{ $labels.tenant }}/{{ $labels.stack }} failed. See covey stack ls.
+      - alert: CoveyStackBackupOverdue
+        expr: max by (job, tenant, stack) (covey_stack_backup_overdue) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The stack {{ $labels.tenant }}/{{ $labels.stack }} has had no backup for two intervals. See covey stack ls.
       - alert: CoveyQuotaAlmostUsed
         expr: max by (job, tenant, item) (covey_quota_usage / (covey_quota_limit > 0)) > 0.9
         for: 15m

@@ -157,6 +157,15 @@ static const covey_text_file files[] = {
     {"views/tokens.js", (const char *)(const unsigned char[]){
 #embed "console/views/tokens.js" suffix(, 0)
     }},
+    {"views/backup-restore.js", (const char *)(const unsigned char[]){
+#embed "console/views/backup-restore.js" suffix(, 0)
+    }},
+    {"views/secrets.js", (const char *)(const unsigned char[]){
+#embed "console/views/secrets.js" suffix(, 0)
+    }},
+    {"views/stacks.js", (const char *)(const unsigned char[]){
+#embed "console/views/stacks.js" suffix(, 0)
+    }},
     {"views/trash.js", (const char *)(const unsigned char[]){
 #embed "console/views/trash.js" suffix(, 0)
     }},

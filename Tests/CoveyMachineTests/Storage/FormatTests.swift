@@ -33,7 +33,7 @@ struct FormatTests {
         ["vm", "stats", "web"], ["vm", "create", "--dry-run", "busybox"], ["run", "--dry-run", "busybox"],
         ["vm", "ports", "web"], ["exec", "ls", "web"], ["image", "ls"], ["image", "inspect", "busybox"],
         ["image", "catalog"], ["kernel", "ls"], ["kernel", "catalog"], ["volume", "ls"], ["snapshot", "ls"],
-        ["pool", "ls"], ["service", "ls"],
+        ["pool", "ls"], ["service", "ls"], ["stack", "ls"],
         ["network", "ls"], ["secret", "ls"], ["vm", "connections", "web"],
         ["node", "ls"], ["operation", "ls"], ["events"], ["system", "df"], ["version"], ["config", "show"],
         ["doctor", "--leaks"], ["image", "prune", "--dry-run"], ["vm", "prune", "--dry-run"], ["images"],
@@ -128,6 +128,7 @@ struct FormatTests {
         let groups = [
             "vm", "image", "kernel", "volume", "network", "snapshot", "pool", "node", "operation", "system", "registry",
             "config", "tenant", "quota", "audit", "context", "auth", "token", "role", "task", "backup", "secret",
+            "stack",
             "service", "trash",
         ]
         if arguments.starts(with: ["backup", "store"]) { return arguments.prefix(3).joined(separator: " ") }

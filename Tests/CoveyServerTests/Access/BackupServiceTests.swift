@@ -31,7 +31,8 @@ struct BackupServiceTests {
             contents: BackupContents(image: "i", kernel: "6.1", rootDisk: .gibibytes(1), volumes: [volume]),
             architecture: .amd64,
             machine: machine, configuration: ImageConfiguration(), kernelDigest: "sha256:1", networks: [])
-        try await engine.write(backup, manifest, to: access) { _ in }
+        try await engine.write(backup, to: access) { _ in }
+        try await engine.write(backup, to: access, manifest: manifest)
         return backup
     }
 

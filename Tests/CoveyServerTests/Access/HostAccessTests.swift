@@ -44,6 +44,9 @@ struct HostAccessTests {
         ("VirtualMachines/Logs Tasks/Logs Tasks/Retry Snapshots/Export Pools/Take", .uses(["name=job"])),
         ("Tasks/Download", .uses(["name=job&path=/src"])),
         ("VirtualMachines/Clone VirtualMachines/Fork", .uses(["name=job&newName=copy"])),
+        ("VirtualMachines/Replace", .uses(["name=job&dryRun=true"])),
+        ("Backups/CreateStack Backups/ScheduleStack", .uses(["name=shop"])),
+        ("Stacks/List Stacks/Declare Backups/RestoreStack Backups/RestoreVolumes", .unrelated),
         ("Images/Promote Snapshots/Create", .uses(["machine=job&name=copy"])),
         ("Backups/Create Backups/Schedule", .uses(["name=job"])),
         (

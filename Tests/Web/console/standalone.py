@@ -6,6 +6,7 @@ A test asks for the daemon to be stopped or started by creating the file `stop` 
 import os
 import re
 import shlex
+import subprocess
 import tempfile
 import unittest
 from pathlib import Path
@@ -18,7 +19,7 @@ from slow_registry import SlowRegistry
 
 WORKLOAD_VIEWS = [
     "Overview", "VMs", "Tasks", "Pools", "Images", "Volumes", "Networks", "Snapshots", "Backups", "Events", "Quotas",
-    "Services",
+    "Services", "Stacks", "Secrets",
 ]
 
 
@@ -64,14 +65,21 @@ class Standalone(BrowserTest):
         console.load("/vms")
         expect(console.heading).to_have_text("Log in to Covey")
 
-    def test_a_service_is_rolled_back_and_deleted(self) -> None:
-        covey("service", "create", "--name", "shop", "--replicas", "0", "busybox")
-        self.addCleanup(covey, "service", "rm", "shop", check=False)
-        covey("service", "update", "shop", "--force")
+    def test_a_service_is_created_updated_rolled_back_and_deleted(self) -> None:
         console = self.logged_in()
         console.go("Services")
+        console.press("Create service")
+        self.addCleanup(covey, "service", "rm", "shop", check=False)
+        command = "nc -ll -p 80 -e true"
+        console.submit({"Name": "shop", "Image": "busybox", "Command": command, "Ready on TCP port": "80"})
+        expect(console.row("shop")).to_contain_text("running")
         console.choose("shop", "Scale")
         console.submit({"Replicas": "0"})
+        console.choose("shop", "Update")
+        console.submit({"Set variables": "V=2"})
+        spec = covey_json("service", "inspect", "shop")["spec"]
+        self.assertEqual((spec["replicas"], spec["current"]["machine"]["environment"]), (0, {"V": "2"}))
+        expect(console.row("shop").get_by_role("cell", name="2", exact=True)).to_be_visible()
         console.choose("shop", "Roll back")
         console.submit()
         self.assertEqual(covey_json("service", "inspect", "shop")["spec"]["current"]["number"], 1)
@@ -216,6 +224,47 @@ class Standalone(BrowserTest):
         expect(console.main).to_contain_text("the last backup failed: backup store local has no repository")
         # The list fails too, since its only store has lost its repository.
         console.allow_errors("status of 404")
+
+    def test_a_stack_is_backed_up_and_restored_and_its_secret_is_never_shown(self) -> None:
+        directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (directory / "key").write_text("password")
+        covey("backup", "store", "add", "local", str(directory / "store"), "--password-file", str(directory / "key"))
+        self.addCleanup(covey, "backup", "store", "rm", "local")
+        subprocess.run([os.environ["COVEY"], "secret", "create", "pw"], input=b"the-value", check=True, timeout=60)
+        self.addCleanup(covey, "secret", "rm", "pw")
+        (directory / "stack.yaml").write_text("stack: app\nmachines:\n  db: { image: busybox, secrets: [PW=pw] }\n")
+        covey("apply", "-f", str(directory / "stack.yaml"))
+        self.addCleanup(covey, "network", "rm", "copy-default", check=False)
+        self.addCleanup(covey, "rm", "--force", "db", "copy-db", check=False)
+        covey("exec", "db", "--", "sh", "-c", "echo saved >/mark")
+        console = self.logged_in()
+        console.go("Secrets")
+        expect(console.row("pw")).to_contain_text("the guest")
+        self.assertNotIn("the-value", console.page.content())
+        console.go("Stacks")
+        expect(console.row("app")).to_contain_text("db")
+        console.choose("app", "Back up")
+        console.submit()
+        backup = covey("backup", "ls", "--stack", "app", "-q")
+        console.go("Backups")
+        console.choose(backup, "Restore")
+        console.dialog.locator("[type=submit]").click()
+        expect(console.dialog).to_contain_text("vm db already exists")
+        console.fill({"Name": "copy"})
+        console.dialog.get_by_role("button", name="Review").click()
+        expect(console.dialog).to_contain_text("stack copy is restored as it was at")
+        console.dialog.get_by_role("button", name="Restore").click()
+        expect(console.page.get_by_role("dialog", name="Restored")).to_be_visible()
+        console.dismiss()
+        self.assertEqual(covey("exec", "copy-db", "cat", "/mark"), "saved")
+        console.go("Stacks")
+        console.choose("copy", "Schedule backups")
+        console.submit({"Every": "2h", "Keep": "3"})
+        expect(console.row("copy")).to_contain_text("keep 3")
+        eventually("its first backup", lambda: bool(covey("backup", "ls", "--stack", "copy", "-q")))
+        console.choose("copy", "Remove schedule")
+        console.submit()
+        expect(console.row("copy")).to_contain_text("no schedule")
 
     def test_an_administrator_acts_on_the_vms_of_all_tenants(self) -> None:
         covey("kernel", "share")

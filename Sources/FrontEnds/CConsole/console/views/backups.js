@@ -7,6 +7,7 @@ import { allVMs, vms } from "../lib/stores.js";
 import { perTenant } from "../lib/tenants.js";
 import { listPage } from "../ui/page.js";
 import { code, notice, problem, resourceLink, time } from "../ui/widgets.js";
+import { isOfStack, restoreActions } from "./backup-restore.js";
 
 /** Each load runs restic on every store. */
 const POLL_INTERVAL = 60_000;
@@ -29,9 +30,11 @@ function warnings(backups) {
   return [...failing, ...(backups.value?.errors ?? []).map(problem)];
 }
 
+const subject = (backup) => (isOfStack(backup) ? `stack ${backup.stack.name}` : backup.vm);
+
 function vmCell(backup) {
   const vm = vms.value?.get(backup.vmID);
-  return vm ? resourceLink("vm", vm.metadata.name, vm) : backup.vm;
+  return vm ? resourceLink("vm", vm.metadata.name, vm) : subject(backup);
 }
 
 /** @type {import("../lib/router.js").View} */
@@ -43,14 +46,14 @@ export const backupsView = {
     const backups = pollBackups(signal);
     const [header, list] = listPage(signal, {
       title: "Backups",
-      summary: "The disks and volumes of VMs, in S3, SFTP or directory stores.",
+      summary: "The disks and volumes of VMs and stacks, in S3, SFTP or directory stores.",
       noun: ["backup"],
       isPerTenant: true,
       sources: [backups, vms],
       items: ({ items }) => items,
       key: (backup) => `${backup.metadata.tenant}/${backup.store}/${backup.id}`,
       columns: () => [
-        { title: "VM", cell: vmCell, sort: (backup) => backup.vm },
+        { title: "VM", cell: vmCell, sort: subject },
         { title: "Taken", cell: (backup) => time(backup.takenAt), sort: (backup) => backup.takenAt },
         { title: "Size", cell: (backup) => bytes(backup.size), sort: (backup) => backup.size },
         { title: "Store", class: "wide", cell: (backup) => backup.store, sort: (backup) => backup.store },
@@ -58,7 +61,8 @@ export const backupsView = {
         { title: "ID", class: "wide", cell: (backup) => code(backup.id) },
       ],
       order: "-Taken",
-      text: (backup) => [backup.vm, backup.store],
+      text: (backup) => [subject(backup), backup.store],
+      actions: restoreActions,
       empty: ["No backups yet", "Add a store with covey backup store add, and then back up a VM.", "covey backup create VM"],
     });
     return [header, region(signal, [backups, vms], () => warnings(backups)), list];

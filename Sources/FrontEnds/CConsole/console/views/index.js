@@ -9,8 +9,10 @@ import { nodeView, nodesView } from "./nodes.js";
 import { overviewView } from "./overview.js";
 import { poolsView } from "./pools.js";
 import { quotasView } from "./quotas.js";
+import { secretsView } from "./secrets.js";
 import { servicesView } from "./services.js";
 import { snapshotsView } from "./snapshots.js";
+import { stacksView } from "./stacks.js";
 import { taskFilesView } from "./task-files.js";
 import { taskView } from "./task.js";
 import { tasksView } from "./tasks.js";
@@ -30,6 +32,7 @@ export const sections = [
     entries: [
       { view: vmsView, key: "v", icon: "M12 3l8 4.5v9L12 21l-8-4.5v-9zM4 7.5l8 4.5 8-4.5M12 12v9" },
       { view: servicesView, key: "r", icon: "M4 10h10v10H4zM7 7h10v10M10 4h10v10" },
+      { view: stacksView, key: "c", icon: "M4 4h16v4H4zM4 10h16v4H4zM4 16h16v4H4z" },
       { view: tasksView, key: "t", icon: "M4 7l2 2 3-4M4 17l2 2 3-4M13 7h7M13 17h7" },
       { view: poolsView, key: "p", icon: "M4 4h6v6H4zM14 4h6v6h-6zM4 14h6v6H4zM17 14v6M14 17h6" },
     ],
@@ -42,6 +45,7 @@ export const sections = [
       { view: networksView, key: "w", icon: "M9 3h6v5H9zM3 16h6v5H3zM15 16h6v5h-6zM12 8v4M6 16v-4h12v4" },
       { view: snapshotsView, key: "s", icon: "M3 8h4l2-3h6l2 3h4v11H3zM9 13a3 3 0 1 0 6 0 3 3 0 1 0-6 0" },
       { view: backupsView, key: "b", icon: "M3 5h18v4H3zM5 9v10h14V9M10 13h4" },
+      { view: secretsView, key: "y", icon: "M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3" },
     ],
   },
   {

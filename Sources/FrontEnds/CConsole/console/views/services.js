@@ -2,16 +2,45 @@
 
 import { change, path, post, tenantOf } from "../lib/api.js";
 import { h } from "../lib/dom.js";
+import { parseList, parsePairs } from "../lib/format.js";
 import { names } from "../lib/stores.js";
 import { ask, deleteAction } from "../ui/dialog.js";
 import { columns, listPage, pollList } from "../ui/page.js";
 import { badge, chips, meter, resourceLink } from "../ui/widgets.js";
+import { machineFields, parseMounts } from "./vm-create.js";
 
 const TONES = { running: "good", stalled: "bad", "rolling-back": "warn" };
 const MOST_LINKS = 6;
 const UPDATE = ["service:change", "vm:create", "vm:use"];
 
 const update = ({ metadata }, body) => change(path`services/${metadata.id}`, body, tenantOf(metadata));
+
+const create = {
+  label: "Create service",
+  style: "primary",
+  needs: ["service:create", "vm:create"],
+  run: () => ask({
+    title: "Create a service",
+    fields: [
+      { name: "name", label: "Name", required: true, isHalf: true },
+      ...machineFields({ placeholder: "the image's entrypoint" }).filter(({ name }) => name !== "name"),
+      { name: "replicas", label: "Replicas", type: "number", min: 0, value: 1, required: true, isHalf: true },
+      {
+        name: "readyProbe",
+        label: "Ready on TCP port",
+        type: "number",
+        min: 1,
+        placeholder: "no check",
+        isHalf: true,
+      },
+      { name: "clusterPorts", label: "Cluster ports", placeholder: "0.0.0.0:80:80", parse: parseList, isHalf: true },
+      { name: "volumes", label: "Volumes", placeholder: "data:/var/lib/data", parse: parseMounts, isHalf: true },
+    ],
+    submit: "Create",
+    run: ({ name, replicas, readyProbe, ...vm }) =>
+      post("services", { name, settings: { replicas }, vm: { ...vm, readyProbe: readyProbe && { tcp: { port: readyProbe } } } }),
+  }),
+};
 
 const actions = [
   {
@@ -32,15 +61,18 @@ const actions = [
     run: (service) => ask({
       title: `Update ${service.metadata.name}`,
       text: "Replicas are replaced one at a time. One with a volume or a host port stops before its successor starts.",
-      fields: [{
-        name: "image",
-        label: "Image",
-        required: true,
-        value: service.spec.current.machine.image,
-        suggestions: names("images", "image:read"),
-      }],
+      fields: [
+        {
+          name: "image",
+          label: "Image",
+          placeholder: `keep ${service.spec.current.machine.image}`,
+          hint: "A name that you enter is resolved again.",
+          suggestions: names("images", "image:read"),
+        },
+        { name: "environment", label: "Set variables", type: "lines", placeholder: "KEY=VALUE, one per line", parse: parsePairs },
+      ],
       submit: "Update",
-      run: (values) => update(service, values),
+      run: ({ image, environment }) => update(service, { image, change: { environment } }),
     }),
   },
   {
@@ -93,6 +125,7 @@ export const servicesView = {
       columns.created,
     ],
     text: ({ spec, status }) => [spec.current.machine.image, status.phase],
+    create: [create],
     actions,
     empty: [
       "No services yet",

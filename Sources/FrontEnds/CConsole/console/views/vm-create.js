@@ -30,7 +30,8 @@ export function machineFields(command) {
   ];
 }
 
-function parseMounts(text) {
+/** @type {(text: string) => object[]} */
+export function parseMounts(text) {
   return parseList(text).map((mount) => {
     const [volume, mountPoint, mode] = mount.split(":");
     if (!mountPoint || (mode ?? "ro") !== "ro") throw new Error("Write VOLUME:/PATH or VOLUME:/PATH:ro.");
