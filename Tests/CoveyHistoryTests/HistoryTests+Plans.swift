@@ -122,7 +122,7 @@ extension HistoryTests {
         let rounds = getenv("COVEY_SOAK") == nil ? 6 : 150
         let seed = getenv("COVEY_SOAK") == nil ? 1 : TestSeed.value
         var author = Author(random: SeededGenerator(seed: seed))
-        try await Scenario.with { scenario in
+        try await Scenario.with(networks: true) { scenario in
             try await scenario.covey("kernel import \(scenario.fleet.materials.kernel) --name other")
             try await scenario.covey("image register img2 \(scenario.fleet.materials.image) --env V=2")
             try await scenario.covey("image tag img app")
@@ -172,7 +172,7 @@ extension HistoryTests {
 
     @Test("no update, rollback or replacement stops a VM for a successor that cannot start")
     func preflight() async throws {
-        try await Scenario.with { scenario in
+        try await Scenario.with(networks: true) { scenario in
             try await scenario.simulated.createSecret("pw")
             try await scenario.apply(Self.guarded)
             try await scenario.covey("service update db -e W=1")
@@ -218,7 +218,7 @@ extension HistoryTests {
                       volumes: ["uploads:/data"] }
                 """
         }
-        try await Scenario.with { scenario in
+        try await Scenario.with(networks: true) { scenario in
             try await scenario.covey("volume create uploads --size 16M --node c")
             try await scenario.apply(file(1, declaresVolume: false))
             try await scenario.write("saved", to: scenario.writer(of: "uploads"))

@@ -70,7 +70,7 @@ extension Scenario {
 extension HistoryTests {
     @Test("a stack returns from its backup as its file says, in order, and its schedule continues")
     func stackReturns() async throws {
-        try await Scenario.with { scenario in
+        try await Scenario.with(networks: true) { scenario in
             try await scenario.createShop()
             try await scenario.covey("backup schedule --stack shop --every 10m --keep 2")
             let first = try await scenario.eventually("a backup") { _ in try await scenario.backups().first }
@@ -138,7 +138,7 @@ extension HistoryTests {
     @Test("a restore whose host loses its power at any point finishes when it is run again")
     func interruptedRestore() async throws {
         let step = getenv("COVEY_SOAK") == nil ? 170 : 7
-        try await Scenario.with { scenario in
+        try await Scenario.with(networks: true) { scenario in
             try await scenario.createShop()
             try await scenario.covey("backup create --stack shop")
             try await scenario.remove()
@@ -171,7 +171,7 @@ extension HistoryTests {
     @Test("if a host loses its power during a stack's backup, the other VMs continue, and no partial backup is listed")
     func interruptedBackup() async throws {
         let step = getenv("COVEY_SOAK") == nil ? 14 : 2
-        try await Scenario.with { scenario in
+        try await Scenario.with(networks: true) { scenario in
             try await scenario.createShop()
             var failures = 0
             for calls in stride(from: step, to: 1000, by: step) {
@@ -207,7 +207,7 @@ extension HistoryTests {
 
     @Test("after the loss of one node, --keep-existing restores only what was lost")
     func partOfStack() async throws {
-        try await Scenario.with { scenario in
+        try await Scenario.with(networks: true) { scenario in
             try await scenario.createShop()
             try await scenario.covey("backup create --stack shop")
             try await scenario.write("newer", to: scenario.writer(of: "data"))

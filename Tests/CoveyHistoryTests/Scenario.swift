@@ -13,8 +13,8 @@ final class Scenario {
 
     private init(_ fleet: any Fleet) { self.fleet = fleet }
 
-    static func with(_ body: (Scenario) async throws -> Void) async throws {
-        try await SimulatedFleet.with(hosts: 3) { fleet in
+    static func with(networks: Bool = false, _ body: (Scenario) async throws -> Void) async throws {
+        try await SimulatedFleet.with(hosts: 3, networks: networks) { fleet in
             let scenario = Scenario(fleet)
             try writeFileAtomically("\(fleet.directory)/password", Array("password".utf8))
             try await scenario.covey("kernel import \(fleet.materials.kernel) --name kernel")

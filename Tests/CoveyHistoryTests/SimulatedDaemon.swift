@@ -4,6 +4,7 @@ import CoveyControl
 import CoveyDaemon
 import CoveyGateway
 import CoveyModel
+import CoveyNetwork
 import CoveyNode
 import CoveyRegistry
 import CoveyRepositories
@@ -123,7 +124,7 @@ struct SimulatedDaemon: Sendable {
             agent: agent, history: UsageHistory(of: agent), reactor: try Self.reactor.get(),
             registries: RegistryAccess(folder: paths.credentials),
             layers: RegistryImages(blobs: "\(paths.images)/blobs", credentials: paths.credentials),
-            catalogs: NoCatalogs())
+            networks: node.hasNetworks ? SimulatedNetworks() : NoNetworks(), catalogs: NoCatalogs())
         var settings = ServerSettings(
             socket: paths.socket, node: node.id,
             version: DaemonVersion(

@@ -34,19 +34,21 @@ final class SimulatedFleet: Fleet {
 
     var now: Timestamp { etcd.now }
 
-    private init(count: Int) throws {
+    private init(count: Int, hasNetworks: Bool) throws {
         let ca = try CertificateAuthority(name: "test", now: Date())
         let network = "127.\(Int.random(in: 1...254)).\(Int.random(in: 0...255))"
         hosts = Array(["a", "b", "c", "d", "e"].prefix(count))
         nodes = try hosts.enumerated().map { [directory, etcd, backups] number, name in
             try SimulatedNode(
                 name, address: try #require(IPAddress("\(network).\(number + 1)")), ca: ca, in: directory, etcd: etcd,
-                backups: backups)
+                backups: backups, hasNetworks: hasNetworks)
         }
     }
 
-    static func with<T>(hosts count: Int, _ body: (any Fleet) async throws -> T) async throws -> T {
-        let fleet = try SimulatedFleet(count: count)
+    static func with<T>(hosts count: Int, networks: Bool = false, _ body: (any Fleet) async throws -> T) async throws
+        -> T
+    {
+        let fleet = try SimulatedFleet(count: count, hasNetworks: networks)
         let result: Result<T, any Error>
         do {
             try await fleet.form()

@@ -33,6 +33,8 @@ final class SimulatedNode: Sendable {
     let etcd: SimulatedEtcd
     /// Shared by all hosts.
     let backups: SimulatedBackupEngine
+    /// Whether its VMs get interfaces.
+    let hasNetworks: Bool
     let machine = SimulatedHost()
     let instance = InstanceID(random: 1)
     let isSlow = Atomic(false)
@@ -40,8 +42,9 @@ final class SimulatedNode: Sendable {
 
     init(
         _ name: String, address: IPAddress, ca: CertificateAuthority, in directory: String, etcd: SimulatedEtcd,
-        backups: SimulatedBackupEngine
+        backups: SimulatedBackupEngine, hasNetworks: Bool
     ) throws {
+        self.hasNetworks = hasNetworks
         self.backups = backups
         (self.name, root, self.etcd) = (name, "\(directory)/\(name)", etcd)
         id = IdentifierSource(time: { etcd.now }).next()

@@ -2,7 +2,7 @@ import CoveyModel
 import CoveySystem
 import Testing
 
-/// Performs the entries of the runbook in `docs/HOWTO-availability.md` on a ``LocalCluster``, which has no systemd.
+/// Performs the entries of `docs/RUNBOOK.md` on a ``LocalCluster``, which has no systemd.
 struct Runbook {
     let cluster: LocalCluster
     /// What the page calls `FILE`.
@@ -15,9 +15,9 @@ struct Runbook {
     ///   - isEarlier: Whether to run the commands whose comment says "earlier", instead of the others.
     @discardableResult
     func perform(_ title: String, on host: LocalCluster.Host, isEarlier: Bool = false) async throws -> String {
-        let page = try readFile("\(Programs.checkout)/docs/HOWTO-availability.md", limit: 1 << 20)
+        let page = try readFile("\(Programs.checkout)/docs/RUNBOOK.md", limit: 1 << 20)
         let lines = String(decoding: page, as: UTF8.self).split(separator: "\n")
-            .drop { !$0.hasPrefix("**\(title).**") }.drop { $0 != "```sh" }.dropFirst().prefix { $0 != "```" }
+            .drop { $0 != "## \(title)" }.drop { $0 != "```sh" }.dropFirst().prefix { $0 != "```" }
         try #require(!lines.isEmpty, "the runbook has no entry \(title)")
         var output = ""
         for line in lines {

@@ -13,21 +13,30 @@ struct ServiceAdmission {
         let count = service.spec.replicas
         try template.checkTemplate(replicas: count)
         let isNewVersion = service.spec.current != old?.spec.current
-        guard count > 0, isNewVersion || count > old?.spec.replicas ?? 0 else { return }
-        let existing = try await repositories.serviceReplicas.list(of: service.metadata.id)
         var preflight = Preflight(context, tenant: tenant)
+        guard count > 0, isNewVersion || count > old?.spec.replicas ?? 0 else {
+            var parts = template
+            parts.volumes = []
+            if isNewVersion { try await preflight.checkParts(of: parts) }
+            return try preflight.conclude()
+        }
+        let existing = try await repositories.serviceReplicas.list(of: service.metadata.id)
         try await preflight.attempt { try await checkVolumes(of: service) }
-        // Only slots with volumes differ from each other.
-        let slots = (isNewVersion ? 1 : (old?.spec.replicas ?? 0) + 1)...count
         var successors: [VirtualMachine] = []
-        for slot in slots.prefix(template.volumes.isEmpty ? 1 : count) {
+        // Only slots with volumes differ from each other.
+        for slot in 1...(template.volumes.isEmpty ? 1 : count) {
             let (successor, lost) = try await repositories.serviceReplicas.survey(service, slot: slot)
+            successors.append(successor)
+            // More replicas stop none, and wait for what they lack.
+            guard isNewVersion else { continue }
             preflight.add(lost)
             try await preflight.checkParts(of: successor.spec)
-            successors.append(successor)
         }
         try preflight.conclude()
-        for successor in successors { try await preflight.checkClaims(of: successor.spec, after: existing, on: nil) }
+        for var spec in successors.map(\.spec) {
+            if !isNewVersion { spec.volumes = [] }
+            try await preflight.checkClaims(of: spec, after: existing, on: nil)
+        }
         try await preflight.attempt {
             try await repositories.tenants.checkRoom(
                 for: Array(repeating: template, count: count), replacing: existing.map(\.spec), in: tenant)

@@ -198,7 +198,7 @@ package final class SimulatedSession: GuestSession {
         hello = GuestHello(
             abilities: [
                 .exec, .clock, .shutdown, .mounts, .shares, .network, .figures, .growth, .identity, .health, .hold,
-                .plugging, .fork, .copy, .warmUp, .flush,
+                .plugging, .fork, .copy, .warmUp, .flush, .secrets,
             ],
             agentVersion: "simulated", bootID: name,
             timings: GuestBootTimings(agentStarted: .milliseconds(1), rootMounted: .milliseconds(2)),
@@ -401,6 +401,7 @@ package final class SimulatedSession: GuestSession {
     }
 
     package func perform(_ request: GuestRequest, within limit: Duration) async throws {
+        if case .setSecrets = request { return }
         throw CoveyError(.unsupported, "a simulated guest does not support this request")
     }
 

@@ -56,6 +56,7 @@ struct StackRestorePlan: Sendable {
         if keepsExisting { progress.kept += existing.filter { !progress.kept.contains($0) } }
         workloads.removeAll { [kept = progress.kept] in kept.contains($0.reference) }
         notes += existing.filter(progress.kept.contains).map { "\($0) exists, and stays as it is" }
+        try await checkPlacesOfVolumes()
         let refused = existing.filter { !progress.kept.contains($0) }.map(\.description)
         if !refused.isEmpty {
             conflicts.append(
@@ -124,6 +125,23 @@ struct StackRestorePlan: Sendable {
             volumes.append(disk)
         }
         return existing
+    }
+
+    /// A VM gets its root disk here, so a volume that is kept or was restored earlier must be here too.
+    private mutating func checkPlacesOfVolumes() async throws {
+        let machines = workloads.filter { $0.service == nil && !created.contains($0.reference) }
+        let mounted = Set(machines.flatMap(\.request.volumes).map(\.volume))
+        for volume in try await repositories.volumes.list(tenant).items where mounted.contains(volume.metadata.name) {
+            let name = volume.metadata.name
+            guard
+                progress.kept.contains(ResourceReference("volume", name))
+                    || progress.volumes[name] == volume.metadata.id,
+                let node = volume.status.node, node != context.settings.node
+            else { continue }
+            let place = try await repositories.nodes.name(of: node)
+            conflicts.append(
+                CoveyError(.conflict, "volume \(name) is on node \(place)", remedy: "restore with --node \(place)"))
+        }
     }
 
     /// A network is created again with its egress policy, but without access to the host or to other networks.
