@@ -191,9 +191,10 @@ extension HistoryTests {
 
             try await scenario.simulated.createSecret("pw")
             try await scenario.covey("volume create taken --size 16M")
-            try await scenario.covey(
-                "vm create --name other \(Scenario.size) --volume taken:/t --cluster-port 30000:80 --no-start img")
-            for keys in ["volumes: [taken:/t]", "clusterPorts: [30000:80]"] {
+            try await scenario.covey("vm create --name other \(Scenario.size) --volume taken:/t --no-start img")
+            let taken = try #require(try await scenario.machine("other").spec.networks.first?.address)
+            let own = try await scenario.machine("job").spec.networks
+            for keys in ["volumes: [taken:/t]", "networks: [\"default:ip=\(taken)\"]"] {
                 try await scenario.apply(changed.replacing("V2]", with: "V2], \(keys)"), exits: 4)
             }
             try await scenario.apply(changed.replacing("V2]", with: "V2], nodeLabels: {gpu: a}"), exits: 7)
@@ -204,6 +205,7 @@ extension HistoryTests {
             try await scenario.apply(changed)
             #expect(try await running().isDisjoint(with: before))
             #expect(try await scenario.machine("job").spec.snapshots?.keep == 1)
+            #expect(try await scenario.machine("job").spec.networks == own)
             #expect(try await scenario.covey("volume rm data", exits: 4).contains("service db"))
         }
     }

@@ -52,7 +52,8 @@ struct StackBackupPlan: Sendable {
         if let error = CoveyError(listing: problems) { throw error }
 
         let peers = work.map { _ in repositories.inventories.nextID(Operation.self) }
-        for (id, var (node, share)) in zip(peers, work.sorted { $0.key < $1.key }) {
+        for (id, (node, planned)) in zip(peers, work.sorted { $0.key < $1.key }) {
+            var share = planned
             share.peers = peers
             shares.append((node, id, share))
         }

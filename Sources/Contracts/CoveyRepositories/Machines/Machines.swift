@@ -235,7 +235,10 @@ package struct Machines: ResourceRepository {
         try await Volumes(core).takeAll(loaded.record.spec.volumes, from: id, &draft)
         try await Volumes(core).passProtection(from: loaded.resource, to: nil, &draft)
         let (addresses, networks) = (Addresses(core), loaded.record.spec.networks)
-        for network in networks { try await addresses.release(network, of: id, &draft) }
+        let isReplaced =
+            loaded.record.spec.deletionReason == DeletionReason.replaced.rawValue && loaded.record.spec.service == nil
+        let successor = isReplaced ? "\(loaded.record.tenant)/\(loaded.record.name)" : nil
+        for network in networks { try await addresses.release(network, of: id, successor: successor, &draft) }
         try await addresses.clean(networks, &draft)
         draft.delete(KeySpace.pending(id))
         if loaded.record.spec.isBackend { draft.delete(KeySpace.clusterPortClaim(id)) }

@@ -35,13 +35,13 @@ struct Addresses: Sendable {
         for (_, attachment) in left { try await release(attachment, of: machine.id, &draft) }
     }
 
-    /// Adds what takes all of a machine's addresses from it. They rest.
+    /// Adds what takes all of a machine's addresses from it. They rest, except for a successor.
     func release(
-        _ attachment: NetworkAttachment, of machine: MachineID, _ draft: inout Draft
+        _ attachment: NetworkAttachment, of machine: MachineID, successor: String? = nil, _ draft: inout Draft
     ) async throws {
         guard let network = attachment.networkID else { return }
-        if let address = attachment.address { try await free(.v4(address), network, machine, &draft) }
-        if let address = attachment.address6 { try await free(.v6(address), network, machine, &draft) }
+        if let address = attachment.address { try await free(.v4(address), network, machine, for: successor, &draft) }
+        if let address = attachment.address6 { try await free(.v6(address), network, machine, for: successor, &draft) }
         if let mac = attachment.mac { try await free(mac, network, machine, &draft) }
     }
 
@@ -245,13 +245,14 @@ struct Addresses: Sendable {
     }
 
     private func free(
-        _ address: IPAddress, _ network: NetworkID, _ machine: MachineID, _ draft: inout Draft
+        _ address: IPAddress, _ network: NetworkID, _ machine: MachineID, for successor: String? = nil,
+        _ draft: inout Draft
     ) async throws {
         guard let entry = try await core.store.get(KeySpace.address(network, address)) else { return }
         guard try networks.read(entry, { try AddressRecord.format.decode($0) }).machine == machine else { return }
         draft.expect(entry)
         draft.delete(entry.key)
-        let rest = RestRecord(machine: machine, freedAt: core.now())
+        let rest = RestRecord(machine: machine, freedAt: core.now(), successor: successor)
         draft.put(KeySpace.rest(network, address), try RestRecord.format.encode(rest))
     }
 
@@ -278,7 +279,8 @@ struct Addresses: Sendable {
             if draft.touches(keys[2 * index]) { return .held(taking.machine.id) }
             guard let rest = entries[2 * index + 1] else { return .free(nil) }
             let record = try networks.read(rest) { try RestRecord.format.decode($0) }
-            return record.isOver(now) ? .free(rest) : .resting(since: now.since(record.freedAt))
+            let isOwn = record.successor == "\(taking.machine.tenant)/\(taking.machine.name)"
+            return isOwn || record.isOver(now) ? .free(rest) : .resting(since: now.since(record.freedAt))
         }
     }
 }

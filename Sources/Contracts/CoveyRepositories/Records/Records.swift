@@ -132,6 +132,8 @@ struct AddressRecord: Codable, Hashable, Sendable {
 struct RestRecord: Codable, Hashable, Sendable {
     var machine: MachineID
     var freedAt: Timestamp
+    /// `TENANT/NAME` of the VM that replaces its last holder, and may ask for it at once.
+    var successor: String?
 
     static let format = RecordFormat<RestRecord>("rest")
 

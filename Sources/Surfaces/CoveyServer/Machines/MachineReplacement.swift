@@ -79,6 +79,14 @@ struct MachineReplacement: Sendable {
         if let operation = deletion.operation {
             try await context.finish(operation, within: Self.deletionLimit + old.spec.stopTimeout)
         }
+        do { return try await createSuccessor() } catch let error as CoveyError {
+            throw CoveyError(
+                error.code, "the old VM is deleted, but the new one cannot be created: \(error.message)",
+                remedy: "apply the file again, or bring the old VM back: see covey trash ls")
+        }
+    }
+
+    private func createSuccessor() async throws -> (machine: VirtualMachine, operation: Operation) {
         let metadata = successor.metadata
         let made = try await MachineClaims(context: context).claiming(
             for: successor.spec, in: tenant, on: routing.target
