@@ -175,11 +175,14 @@ extension HistoryTests {
             try await scenario.createShop()
             var failures = 0
             for calls in stride(from: step, to: 1000, by: step) {
-                let before = try await scenario.backups().count
+                let before = try await scenario.backups().map(\.id)
                 let (reply, wasCut) = try await scenario.attempt(
                     "backup create --stack shop", cutting: "c", after: calls)
                 guard wasCut else { break }
-                #expect(try await scenario.backups().count == before + (reply.code == 0 ? 1 : 0), "\(reply)")
+                // If c has led it, the manifest may have been its last write.
+                let added = try await scenario.backups().filter { !before.contains($0.id) }
+                #expect(reply.code != nil && (reply.code != 0 || added.count == 1), "\(reply)")
+                for backup in added { try await scenario.covey("backup verify \(backup.id)") }
                 if reply.code != 0 {
                     failures += 1
                     #expect(try await scenario.stack("shop").warning != nil)

@@ -54,6 +54,12 @@ struct StackAccessTests {
                 spec.ports = [PublishedPort("80:80")].compactMap(\.self)
             }
             _ = try await store("nested", in: "team", cluster) { $0.nested = true }
+            _ = try await store("joined", in: "team", cluster) { spec in
+                var sharing = KernelSharing()
+                sharing.pid = MachineID(high: 1, low: 1)
+                spec.runtime = RuntimeOptions()
+                spec.runtime?.kernelSharing = sharing
+            }
             _ = try await store("large", in: "team", cluster) { $0.cpus = 2 }
             try await cluster.repositories.tenants.setQuota(of: Tenant("team")) { $0[.cpus] = 1 }
 
@@ -73,6 +79,7 @@ struct StackAccessTests {
             #expect(await refusal("foreign") == .notFound)
             #expect(await refusal("", backup: "\(foreign.id)") == .notFound)
             #expect(await refusal("nested") == .denied)
+            #expect(await refusal("joined", dryRun: true) == .denied)
             #expect(await refusal("large") == .exhausted)
             #expect(await refusal("own", dryRun: true) == nil)
             for part in ["the shared directory /etc is dropped", "left stopped", "ports are not published"] {

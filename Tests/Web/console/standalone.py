@@ -252,7 +252,7 @@ class Standalone(BrowserTest):
         expect(console.dialog).to_contain_text("vm db already exists")
         console.fill({"Name": "copy"})
         console.dialog.get_by_role("button", name="Review").click()
-        expect(console.dialog).to_contain_text("stack copy is restored as it was at")
+        expect(console.dialog).to_contain_text("stack copy gets the data of")
         console.dialog.get_by_role("button", name="Restore").click()
         expect(console.page.get_by_role("dialog", name="Restored")).to_be_visible()
         console.dismiss()

@@ -2,10 +2,12 @@ internal import CoveyModel
 internal import CoveyRepositories
 internal import Logging
 
-/// Requests the scheduled backups of stacks.
+/// Requests the scheduled backups of stacks, and ends those whose leader is lost.
 struct StackBackupScheduler: Sendable {
-    /// The wall clock may jump, a stack may get members, and the leader of a backup may fall silent.
+    /// The wall clock may jump, and a stack may get members.
     private static let longestWait = Duration.seconds(60)
+    /// How often it looks whether the leader of a running backup has fallen silent.
+    private static let supervisionInterval = Duration.seconds(10)
     /// How often it looks without any schedule, since an old etcd may lose an event.
     private static let resync = Duration.seconds(300)
 
@@ -21,6 +23,10 @@ struct StackBackupScheduler: Sendable {
             let listing = try await repositories.stacks.list()
             var wait = Self.resync
             for record in listing.items {
+                if try await repositories.stacks.superviseBackup(of: record, from: node) {
+                    wait = min(wait, Self.supervisionInterval)
+                    continue
+                }
                 guard let due = record.nextBackup(at: now())?.since(now()) else { continue }
                 if due <= .zero { try await request(record) }
                 wait = min(wait, Self.longestWait, due > .zero ? due : Self.longestWait)
@@ -34,7 +40,6 @@ struct StackBackupScheduler: Sendable {
         let stacks = repositories.stacks
         let tenant = try Tenant(seen.metadata.tenant)
         let name = seen.metadata.name
-        guard try await stacks.runningBackup(of: seen, from: node) == nil else { return }
         // A backup's result is stored before its operation ends.
         guard let record = try await stacks.record(tenant, name), let schedule = record.spec.backups,
             let due = record.nextBackup(at: now()), due <= now()

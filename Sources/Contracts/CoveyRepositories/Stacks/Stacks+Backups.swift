@@ -26,7 +26,7 @@ extension Stacks {
                     .conflict, "the restore of stack \(name) is unfinished",
                     remedy: "repeat it, or give it up by setting a schedule: covey backup schedule --stack \(name)")
             }
-            if let running = try await runningBackup(of: record, from: local) {
+            if let running = try await unfinishedBackup(of: record) {
                 throw CoveyError(
                     .conflict, "stack \(name) is being backed up",
                     remedy: "wait for that: covey operation watch \(running.metadata.id)", retryable: true)
@@ -49,16 +49,23 @@ extension Stacks {
         return result
     }
 
-    /// The unfinished backup of a stack. One whose leader is silent is ended.
-    package func runningBackup(of record: StackRecord, from local: NodeID) async throws -> Operation? {
-        let operations = Operations(core)
-        guard let id = record.status.operation, let operation = try await ifFound({ try await operations.get(id) }),
-            !operation.status.state.isFinal, let node = operation.spec.node
-        else { return nil }
-        if try await Nodes(core: core).present().union([local]).contains(node) { return operation }
-        try await operations.finish(
-            id, .failed, CoveyError(.failure, "the node that led the backup sends no heartbeats"))
-        return nil
+    /// Ends a stack's backup if the node that leads it is silent. Returns whether one is still running.
+    package func superviseBackup(of seen: StackRecord, from local: NodeID) async throws -> Bool {
+        guard let operation = try await unfinishedBackup(of: seen), let node = operation.spec.node else { return false }
+        if try await Nodes(core: core).present().union([local]).contains(node) { return true }
+        let id = operation.metadata.id
+        let error = CoveyError(.failure, "the node that led the backup sends no heartbeats")
+        try await change(Tenant(seen.metadata.tenant), seen.metadata.name) { record in
+            if record.status.operation == id { record.status.backup.noteFailure(error, at: core.now()) }
+        }
+        try await Operations(core).finish(id, .failed, error)
+        return false
+    }
+
+    package func unfinishedBackup(of record: StackRecord) async throws -> Operation? {
+        guard let id = record.status.operation else { return nil }
+        let operation = try await ifFound { try await Operations(core).get(id) }
+        return operation?.status.state.isFinal == false ? operation : nil
     }
 
     /// Gives a node its share of a backup, as an operation with this id.

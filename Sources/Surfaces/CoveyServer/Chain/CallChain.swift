@@ -80,10 +80,11 @@ package struct CallChain: ServerInterceptor {
                 RPCAsyncSequence(wrapping: AdmittedMessages(base: request.messages, gate: gate)))
             let admitted = StreamingServerRequest(
                 metadata: request.metadata, messages: RPCAsyncSequence(wrapping: messages))
+            let rights = rights(of: request.metadata)
             var contents: StreamingServerResponse<Output>.Contents
             do {
                 contents = try await acting(caller, rule, audited) {
-                    try await HostRights.$ofCaller.withValue(rights(of: request.metadata)) {
+                    try await HostRights.$ofCaller.withValue(rights) {
                         try await next(admitted, context).accepted.get()
                     }
                 }
@@ -97,7 +98,9 @@ package struct CallChain: ServerInterceptor {
                 do {
                     let trailers = try await untilLeft(context, confirm: type == .unary ? nil : confirm) {
                         do {
-                            return try await acting(caller, rule, audited) { try await produce(writer) }
+                            return try await acting(caller, rule, audited) {
+                                try await HostRights.$ofCaller.withValue(rights) { try await produce(writer) }
+                            }
                         } catch let other as OnOtherNode {
                             // A call is forwarded at most once.
                             guard let peers, caller.node == nil else { throw other.refusal }

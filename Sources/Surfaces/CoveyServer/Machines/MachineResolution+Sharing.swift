@@ -2,6 +2,11 @@ internal import CoveyModel
 internal import CoveyRepositories
 
 extension MachineResolution {
+    /// The user whose containers the caller's may share a kernel with; nil if they may share none.
+    static func kernelOwner(in tenant: Tenant) -> UInt32? {
+        Caller.acting.may(Permission(.hostShare, .use), in: tenant) ? HostRights.ofCaller?.uid : nil
+    }
+
     /// Gives a spec's kernel sharing its owner. What is only a container's default is dropped if the caller or the cluster
     /// cannot have it, and what was asked for is refused.
     func settleSharing(of spec: inout MachineSpec, tenant: Tenant) async throws {
@@ -16,9 +21,7 @@ extension MachineResolution {
         {
             runtime.kernelSharing = nil
         }
-        if let owner = HostRights.ofCaller?.uid, Caller.acting.may(Permission(.hostShare, .use), in: tenant),
-            spec.program != nil
-        {
+        if let owner = Self.kernelOwner(in: tenant), spec.program != nil {
             runtime.kernelSharing?.owner = owner
         } else {
             runtime.kernelSharing = nil

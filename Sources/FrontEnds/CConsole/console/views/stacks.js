@@ -97,7 +97,7 @@ export const stacksView = {
       columns.name,
       { title: "Kind", class: "wide", cell: (stack) => stack.kind, sort: (stack) => stack.kind },
       { title: "Members", class: "text", cell: members },
-      { title: "Running", cell: (stack) => stack.running, sort: (stack) => stack.running },
+      { title: "Running VMs", cell: (stack) => stack.running, sort: (stack) => stack.running },
       { title: "Volumes", class: "wide", cell: (stack) => chips(stack.volumes) },
       { title: "Backups", class: "text", cell: backups },
       { title: "Last backup", class: "wide", cell: ({ backup }) => backup?.takenAt && time(backup.takenAt) },

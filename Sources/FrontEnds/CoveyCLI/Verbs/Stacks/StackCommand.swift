@@ -30,7 +30,7 @@ private struct StackListCommand: ClientVerb {
             Column("NAME") { $0.name },
             Column("KIND") { $0.kind.rawValue },
             Column("MEMBERS") { "\($0.machines.count + $0.services.count)" },
-            Column("RUNNING") { "\($0.running)" },
+            Column("RUNNING VMS") { "\($0.running)" },
             Column("SCHEDULE") { $0.backups.map { "every \($0.every.text), keep \($0.keep)" } ?? "-" },
             Column("LAST BACKUP") { $0.backup?.takenAt?.inSeconds ?? "-" },
             Column("MESSAGE") { $0.warning ?? "-" },

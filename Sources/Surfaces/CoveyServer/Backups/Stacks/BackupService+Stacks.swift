@@ -67,7 +67,7 @@ extension BackupService {
                 let stack = plan.names.stack
                 var result = Covey_V1_RestoreBackupResponse()
                 result.notes =
-                    ["stack \(stack) is restored as it was at \(archive.backup.takenAt)"] + plan.notes
+                    ["stack \(stack) gets the data of \(archive.backup.takenAt)"] + plan.notes
                     + schedules.notes(on: archive.manifest)
                 if !request.dryRun {
                     try await response.write(result)

@@ -45,7 +45,7 @@ struct StackArchive: Sendable {
     func verify() async throws {
         for id in manifest.machines.compactMap(\.part) { _ = try await contents(of: id) }
         for (index, id) in manifest.parts.enumerated() {
-            let stage = "part \(index + 1) of \(manifest.parts.count)"
+            let stage = "checking part \(index + 1) of \(manifest.parts.count)"
             try await source.withDisks(of: try part(id), BackupSelection(), stage: stage) { _ in }
         }
     }

@@ -97,7 +97,7 @@ struct StackArtifacts: Sendable {
         try source.context.validation.check(labels: labels)
         var selection = BackupSelection()
         selection.root = 0...Self.largestImage.bytes
-        return try await source.withDisks(of: part, selection, stage: "image \(name)") { spool in
+        return try await source.withDisks(of: part, selection, stage: "restoring image \(name)") { spool in
             let made = try await source.requestImage(name, from: spool, original.status.configuration, labels: labels)
             try await source.context.finish(made.operation)
             return made.image.metadata.id
@@ -119,7 +119,9 @@ struct StackArtifacts: Sendable {
         let isTaken = try await repositories.kernels.visible(to: tenant).contains { $0.metadata.name == own }
         let name = isTaken ? "\(own)-\(digest.suffix(8))" : own
         return try await source.context.withSpool("vmlinux") { spool in
-            try await source.withDisks(of: part, BackupSelection(), kernel: spool, stage: "kernel \(name)") { _ in }
+            try await source.withDisks(of: part, BackupSelection(), kernel: spool, stage: "restoring kernel \(name)") {
+                _ in
+            }
             let made = try await source.requestKernel(name, from: spool, labels: [RestoredLabel.digest: digest])
             try await source.context.finish(made.operation)
             return made.kernel.metadata.id

@@ -82,8 +82,8 @@ struct StackRestore: Sendable {
         if withRoot, let size = plan.rootDisks[part]?.bytes { selection.root = size...size }
         for disk in disks { selection.volumes[disk.index] = disk.sizes }
         let stored = try plan.archive.part(part)
-        let stage = withRoot ? "vm \(plan.names.name(stored.backup.vm))" : "volume \(disks.first?.volume.name ?? "")"
-        try await source.withDisks(of: stored, selection, stage: stage) { spool in
+        let part = withRoot ? "vm \(plan.names.name(stored.backup.vm))" : "volume \(disks.first?.volume.name ?? "")"
+        try await source.withDisks(of: stored, selection, stage: "restoring \(part)") { spool in
             for disk in disks {
                 guard let id = plan.progress.volumes[disk.volume.name] else { continue }
                 try await source.addVolume(disk.index, in: spool, as: disk.volume, id: id)

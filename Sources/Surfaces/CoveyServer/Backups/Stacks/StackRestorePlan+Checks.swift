@@ -20,6 +20,7 @@ extension StackRestorePlan {
             try await preflight.attempt { [self] in planned.append((workload, try await spec(of: workload))) }
         }
         try await preflight.attempt { [self] in try checkPermissions() }
+        try await preflight.attempt { [self] in try checkKernelSharing() }
 
         let needed = Set(planned.flatMap(\.spec.secretNames)).sorted()
         let needs = needed.map { name in archive.manifest.secrets.first { $0.name == name } ?? SecretNeed(name: name) }
@@ -96,6 +97,22 @@ extension StackRestorePlan {
         }
         for disk in volumes { try archive.source.check(disk.volume) }
         try names.declaration(archive.manifest.declaration).check()
+    }
+
+    private func checkKernelSharing() throws(CoveyError) {
+        guard MachineResolution.kernelOwner(in: tenant) == nil else { return }
+        let containers = workloads.filter { $0.original.spec.kernelSharing != nil }
+        let sharers = containers.filter { container in
+            let written = container.request.volumes.filter { !$0.readOnly }.map(\.volume)
+            return container.original.spec.kernelSharing?.targets.isEmpty == false
+                || containers.contains { other in
+                    other.name != container.name && other.request.volumes.contains { written.contains($0.volume) }
+                }
+        }
+        guard let name = sharers.first?.name else { return }
+        throw CoveyError(
+            .denied, "vm \(name) shares a volume or a namespace with another container, which needs a shared kernel",
+            remedy: "run the restore on the host itself, with the permission host-share:use")
     }
 
     private func checkQuota(for planned: [(workload: RestoredWorkload, spec: MachineSpec)], imports: Int) async throws {

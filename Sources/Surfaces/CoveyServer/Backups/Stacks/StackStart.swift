@@ -17,7 +17,7 @@ struct StackStart: Sendable {
 
     func run() async throws {
         for workload in plan.workloads where workload.starts {
-            plan.archive.source.progress(OperationStage(name: "start \(workload.name)", state: .running))
+            plan.archive.source.progress(OperationStage(name: "starting \(workload.name)", state: .running))
             do {
                 if let service = workload.service {
                     try await scale(workload.name, to: service.spec.replicas)

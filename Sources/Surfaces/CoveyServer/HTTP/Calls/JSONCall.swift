@@ -46,6 +46,8 @@ struct JSONCall {
         if try request.waits() {
             if let inner = type["mutation"]?.message, let mutation = json["mutation"] {
                 json["mutation"] = try await finished(mutation, inner)
+            } else if type.isOperation, let id = json["metadata"]?["id"]?.text {
+                json = try PrintedValue(encoding: try await finish(operation: id))
             } else {
                 json = try await finished(json, type)
             }

@@ -47,7 +47,8 @@ struct Endpoint: Sendable {
         let hasJSON = [.post, .put, .patch].contains(route.method) && ![.upload, .fileUpload].contains(route.form)
         body = hasJSON ? free.without(["tenant"]) : nil
         query = free.without(body?.fields.map(\.name) ?? [])
-        let hasOperation = response["operation"] != nil || response["mutation"] != nil
+        let hasOperation =
+            response["operation"] != nil || response["mutation"] != nil || route.method == .post && response.isOperation
         options =
             (hasOperation ? [.wait] : []) + (route.form == .fileUpload ? [.mode] : [])
             + (rpc.input["modules"] == nil ? [] : [.fileSize])
@@ -63,4 +64,8 @@ struct Endpoint: Sendable {
     func values(in path: ArraySlice<String>) -> [String] {
         zip(segments, path).filter { $0.0.utf8.first == UInt8(ascii: "{") }.map(\.1)
     }
+}
+
+extension MessageType {
+    var isOperation: Bool { name == "Operation" }
 }
