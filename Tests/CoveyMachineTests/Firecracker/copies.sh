@@ -124,6 +124,25 @@ backup() {
     covey rm -f db
 }
 
+stack_backup() {
+    local boot
+    printf '%s\n' 'stack: pair' 'volumes: { kept: { size: 32M } }' \
+        'machines: { first: { image: busybox, disk: 32M, volumes: ["kept:/data"] }, second: { image: busybox, disk: 32M } }' |
+        covey apply -f -
+    boot=$(boot_id first)
+    guest first 'echo volume >/data/mark'
+    guest second 'echo root >/mark'
+    covey backup create --stack pair
+    same "$boot" "$(boot_id first)"
+    covey rm -f first second
+    covey volume rm kept
+    covey backup restore --stack pair
+    contains 'driver: firecracker' "$(covey vm explain first)"
+    same 'volume root' "$(on_disk first /data/mark) $(on_disk second /mark)"
+    covey rm -f first second
+    covey volume rm kept
+}
+
 # The guest gets I/O errors, and what it had synced is there after a restart.
 full_disk() {
     covey vm create --name filler --disk 32M busybox
@@ -140,4 +159,4 @@ full_disk() {
 }
 
 mount_root "$file_system" 6G
-run_steps template copy_on_write fork snapshot pool_and_task export_and_import volumes backup full_disk remove_all
+run_steps template copy_on_write fork snapshot pool_and_task export_and_import volumes backup stack_backup full_disk remove_all

@@ -249,7 +249,7 @@ class Standalone(BrowserTest):
         console.go("Backups")
         console.choose(backup, "Restore")
         console.dialog.locator("[type=submit]").click()
-        expect(console.dialog).to_contain_text("vm db already exists")
+        expect(console.dialog).to_contain_text("VM db already exists")
         console.fill({"Name": "copy"})
         console.dialog.get_by_role("button", name="Review").click()
         expect(console.dialog).to_contain_text("stack copy gets the data of")

@@ -4,6 +4,8 @@ package enum RestoredLabel {
     package static let digest = "covey.restored-digest"
     /// On an image: the digest of the OCI configuration that it had, by which Docker's clients know it.
     package static let configurationDigest = "covey.restored-id"
+    /// On an image that had no OCI configuration: its ``Image/contentKey``, which serves the same purpose.
+    package static let contentKey = "covey.restored-key"
     /// On a volume: the name that a restored one has taken over. Its deletion leaves it in the trash.
     package static let replaced = "covey.replaced"
 }

@@ -51,8 +51,11 @@ struct DockerImage: Sendable {
 
 extension Image {
     var dockerID: String {
-        status.origin?.configurationDigest ?? metadata.labels[RestoredLabel.configurationDigest] ?? "sha256:"
-            + SHA256.hash(data: Array(contentKey.utf8)).hexadecimal
+        if let digest = status.origin?.configurationDigest ?? metadata.labels[RestoredLabel.configurationDigest] {
+            return digest
+        }
+        let key = metadata.labels[RestoredLabel.contentKey] ?? contentKey
+        return "sha256:" + SHA256.hash(data: Array(key.utf8)).hexadecimal
     }
 
     /// Its name for Docker's clients. To them, `busybox` and `debian` are Docker Hub's.

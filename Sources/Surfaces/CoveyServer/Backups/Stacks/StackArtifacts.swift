@@ -93,6 +93,8 @@ struct StackArtifacts: Sendable {
         labels[RestoredLabel.digest] = original.status.digest
         if let origin = original.status.origin {
             labels[RestoredLabel.configurationDigest] = origin.configurationDigest
+        } else if labels[RestoredLabel.contentKey] == nil {
+            labels[RestoredLabel.contentKey] = original.contentKey
         }
         try source.context.validation.check(labels: labels)
         var selection = BackupSelection()
