@@ -17,7 +17,7 @@ extension StackResource {
         }
         if wanted["replicate"] == none { wanted["maxReplicaAge"] = wanted["maxReplicaAge"] ?? none }
         // Without a health check, its action has no meaning.
-        if wanted["health"] ?? existing.fields["health"] ?? none == none { wanted["healthAction"] = nil }
+        if wanted["health"] == none { wanted["healthAction"] = nil }
 
         var fixed = Set(kind == .services ? [] : kind.fields.filter(\.isFixed).map(\.name))
         if kind == .machines, differs("cpus"), existing.fields["cpuLimit"] != nil, !fixed.contains(where: differs) {

@@ -31,6 +31,7 @@ struct EveryMethodTests {
     private static let workloads: Set = [
         "VirtualMachines", "Consoles", "Shells", "Streams", "Images", "Registries", "Catalogs", "Kernels", "Volumes",
         "Snapshots", "Pools", "Networks", "Operations", "Events", "Tasks", "Backups", "Secrets", "Services",
+        "Stacks",
     ]
     private static let forNodes = PeerService.declaration.rules.keys.map { $0.split(separator: "/").map(String.init) }
         .map {
