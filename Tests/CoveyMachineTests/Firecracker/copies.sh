@@ -127,8 +127,9 @@ backup() {
 stack_backup() {
     local boot
     printf '%s\n' 'stack: pair' 'volumes: { kept: { size: 32M } }' \
-        'machines: { first: { image: busybox, disk: 32M, volumes: ["kept:/data"] }, second: { image: busybox, disk: 32M } }' |
-        covey apply -f -
+        'machines: { first: { image: busybox, disk: 32M, volumes: ["kept:/data"] }, second: { image: busybox, disk: 32M } }' \
+        >/tmp/stack.yaml
+    covey apply -f /tmp/stack.yaml
     boot=$(boot_id first)
     guest first 'echo volume >/data/mark'
     guest second 'echo root >/mark'
