@@ -5,7 +5,7 @@ package struct StackStep: Hashable, Sendable {
     /// What is done.
     package enum Action: String, Hashable, Sendable {
         case create, change
-        /// Removed and made anew: a field differs that cannot change.
+        /// Deleted and created again, since an immutable field differs.
         case replace
         case keep
         /// The stack made it and does not declare it any more.

@@ -100,6 +100,7 @@ struct BackupSource: Sendable {
         try await withDeadline(limit, what) {
             while true {
                 if let found = try await find() { return found }
+                // It polls, since a result may depend on several records, or on the removal of one.
                 try await Task.sleep(for: .milliseconds(200))
             }
         }

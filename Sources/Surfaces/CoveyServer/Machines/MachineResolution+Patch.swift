@@ -48,7 +48,7 @@ extension MachineSpec {
         guard !patch.sets(.shares), !base.shares.isEmpty else { return }
         guard placement?.node == base.placement?.node else {
             throw CoveyError(
-                .invalid, "its shared directories keep it on its node", remedy: "declare shares anew on the other node")
+                .invalid, "its shared directories keep it on its node", remedy: "declare the shares on the other node")
         }
         shares = base.shares
         var pinned = placement ?? Placement()
