@@ -108,12 +108,12 @@ final class EtcdChaos: Sendable {
         case .killOne: return try await kill([number()])
         case .killLeader: return try await kill([await leader() ?? number()])
         case .killMost: return try await kill(Array(shuffled().prefix(count / 2 + 1)))
-        case .pauseOne: return try pause(number())
-        case .pauseLeader: return try pause(await leader() ?? number())
+        case .pauseOne: return try await pause(number())
+        case .pauseLeader: return try await pause(await leader() ?? number())
         case .stutter:
             let member = cluster.members[number()]
             for _ in 0..<12 {
-                try member.pause()
+                try await member.pause()
                 try await Task.sleep(for: .milliseconds(60))
                 try member.resume()
                 try await Task.sleep(for: .milliseconds(30))
@@ -160,9 +160,9 @@ final class EtcdChaos: Sendable {
         return { for member in members { try member.start() } }
     }
 
-    private func pause(_ number: Int) throws -> Undo {
+    private func pause(_ number: Int) async throws -> Undo {
         let member = cluster.members[number]
-        try member.pause()
+        try await member.pause()
         return { try member.resume() }
     }
 

@@ -33,7 +33,7 @@ struct EtcdCoordinationTests {
                 try await Task.sleep(for: pause)
                 try member.start()
             } else {
-                try member.pause()
+                try await member.pause()
                 try await Task.sleep(for: pause)
                 try member.resume()
             }

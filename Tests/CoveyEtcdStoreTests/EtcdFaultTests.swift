@@ -19,7 +19,7 @@ struct EtcdFaultTests {
         try await withEtcd { cluster in
             let store = try await cluster.open(times: Self.short())
             let before = try await store.currentRevision()
-            try cluster.members[0].pause()
+            try await cluster.members[0].pause()
             let put = Transaction(success: [.put("t/a", [1])])
             let error = await #expect(throws: CoveyError.self) { try await store.transact(put) }
             #expect(error?.code == .outcomeUnknown && error?.remedy != nil)
@@ -75,7 +75,7 @@ struct EtcdFaultTests {
                 let answers = try await store.watch("t/", from: nil).makeAsyncIterator()
                 var revisions = [try await writer.settledPut(key, "1")]
                 var seen = [try await answers.next()?.revision]
-                try cluster.members[paused].pause()
+                try await cluster.members[paused].pause()
                 for value in 2...4 { revisions.append(try await writer.settledPut(key, "\(value)")) }
                 for _ in 2...4 { seen.append(try await answers.next()?.revision) }
                 #expect(seen == revisions)

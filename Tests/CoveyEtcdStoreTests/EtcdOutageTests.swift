@@ -55,7 +55,7 @@ struct EtcdOutageTests {
                 let leader = try await cluster.leader(store)
                 let alone = try await cluster.alone(leader)
                 _ = try await store.transact(put(key))
-                try cluster.members[leader].pause()
+                try await cluster.members[leader].pause()
                 let end = ContinuousClock.now + .seconds(pause)
                 // It lies in the sleeper's socket, and is older than what is agreed on meanwhile.
                 async let stale: Void = expectLost(alone, key)

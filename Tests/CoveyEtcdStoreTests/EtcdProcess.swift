@@ -1,6 +1,7 @@
 internal import CoveyEtcdStore
 internal import CoveyModel
 internal import CoveySystem
+internal import CoveyTesting
 internal import Glibc
 internal import Synchronization
 
@@ -18,10 +19,12 @@ struct EtcdPlace: Sendable {
 final class EtcdProcess: Sendable {
     /// A process that runs.
     private final class Running: Sendable {
+        let pid: Int32
         let descriptor: ProcessDescriptor
 
         init(_ plan: SpawnPlan) throws {
             let started = try plan.start()
+            pid = started.pid
             descriptor = started.takeDescriptor()
         }
     }
@@ -95,7 +98,9 @@ final class EtcdProcess: Sendable {
     }
 
     /// Stops its threads.
-    func pause() throws { try running.withLock { $0 }?.descriptor.send(SIGSTOP) }
+    func pause() async throws {
+        if let process = running.withLock({ $0 }) { try await stopAllThreads(of: process.pid) }
+    }
 
     /// Lets its threads go on.
     func resume() throws { try running.withLock { $0 }?.descriptor.send(SIGCONT) }

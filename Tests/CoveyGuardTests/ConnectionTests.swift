@@ -2,6 +2,7 @@ import CoveyGuardClient
 import CoveyGuardProtocol
 import CoveyModel
 import CoveySystem
+import CoveyTesting
 import CoveyVMM
 import Glibc
 import Testing
@@ -172,7 +173,7 @@ import Testing
                 socketPath: fixture.launcher.socketPath, instance: fixture.instance, reactor: fixture.reactor,
                 patience: .seconds(2))
             _ = try await client.facts()
-            try check("kill") { kill(pid, SIGSTOP) }
+            try await stopAllThreads(of: pid)
             let error = await #expect(throws: CoveyError.self) { try await client.processes() }
             #expect(error?.code == .deadline)
             try check("kill") { kill(pid, SIGCONT) }

@@ -1,5 +1,6 @@
 import CoveyModel
 import CoveySystem
+import CoveyTesting
 import CoveyVMM
 import Glibc
 import Synchronization
@@ -197,7 +198,7 @@ struct QEMUDriverBootTests {
             let vmm = try await run.launch()
             try await vmm.resume()
             await vmm.detach()
-            #expect(kill(vmm.handle.process.pid, SIGSTOP) == 0)
+            try await stopAllThreads(of: vmm.handle.process.pid)
             let (driver, handle) = (run.driver, vmm.handle)
             await expectError(.deadline) { _ = try await driver.adopt(handle) }
             try await withDeadline(.seconds(5), "destroying") { try await driver.destroy(handle) }

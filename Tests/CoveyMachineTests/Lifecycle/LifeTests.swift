@@ -1,5 +1,6 @@
 import CoveyModel
 import CoveySystem
+import CoveyTesting
 import Glibc
 import Testing
 
@@ -113,7 +114,7 @@ struct LifeTests {
         try await host.succeed("vm", "create", "--name", name, "busybox")
         let machine = try await host.inspect(name)
         let pid = try #require(machine.status.pid)
-        #expect(kill(pid, SIGSTOP) == 0)
+        try await stopAllThreads(of: pid)
         if verb == "stop" {
             try await host.succeed("vm", "stop", "--timeout", "3s", name)
             #expect(try await host.inspect(name).status.phase == "stopped")

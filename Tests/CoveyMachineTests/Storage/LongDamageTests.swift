@@ -1,5 +1,6 @@
 import CoveyModel
 import CoveySystem
+import CoveyTesting
 import Glibc
 import Testing
 
@@ -96,8 +97,8 @@ struct LongDamageTests {
             let id = try await host.inspect("db").id
             let daemon = try #require(host.daemon)
             let writers = try host.machineProcesses(id) + [daemon]
-            for pid in writers { kill(pid, SIGSTOP) }
             defer { for pid in writers { kill(pid, SIGCONT) } }
+            for pid in writers { try await stopAllThreads(of: pid) }
             let copy = """
                 writes() { awk '{ print $5 }' "/sys/block/$(basename "$(findmnt -no SOURCE "$2")")/stat"; }
                 until before=$(writes "$@"); cp --sparse=always "$1" "$1.cut"; [ "$before" = "$(writes "$@")" ]; do :; done
