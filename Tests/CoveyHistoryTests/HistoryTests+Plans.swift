@@ -210,6 +210,38 @@ extension HistoryTests {
         }
     }
 
+    @Test("a replacement whose daemon loses its power at any point keeps the VM, and what was set by hand")
+    func interruptedReplacement() async throws {
+        let step = getenv("COVEY_SOAK") == nil ? 24 : 1
+        func file(_ version: Int) -> String {
+            "stack: shop\nmachines:\n  job: { image: img, memory: 128M, disk: 32M, node: b, args: [sleep, v\(version)] }"
+        }
+        try await Scenario.with(networks: true) { scenario in
+            try await scenario.apply(file(0))
+            try await scenario.covey("vm set job --egress closed")
+            try await scenario.covey("backup schedule job --every 9h --keep 1")
+            var finishedByOthers = 0
+            for calls in stride(from: step, to: 1000, by: step) {
+                let old = try await scenario.machine("job")
+                let words = ["apply", "--replace", "-f", try scenario.store(file(calls))]
+                try await scenario.fleet.doom("a", delay: calls)
+                // Unlike `attempt`, this leaves a command that waits for the daemon's return.
+                let reply = try await scenario.fleet.covey(words, on: "a")
+                guard try scenario.simulated.endDoom(of: "a") else { break }
+                try await scenario.powerOff("a")
+                let job = try await scenario.eventually("job runs") { records in
+                    records.machines.first { $0.status.phase == .running && !$0.spec.deleting }
+                }
+                if reply.code != 0, job.metadata.id != old.metadata.id { finishedByOthers += 1 }
+                #expect(StackResource(job).fields["egress"] == StackResource(old).fields["egress"], "\(calls) calls")
+                #expect(job.spec.backups?.keep == 1, "\(calls) calls")
+                try await scenario.powerOn("a")
+            }
+            #expect(finishedByOthers > 0)
+            print("replacement: \(finishedByOthers) were finished after the cut")
+        }
+    }
+
     @Test("a service waits for its lost volume by name, apply fails until then, and a backup takes its place")
     func lostVolume() async throws {
         func file(_ version: Int, declaresVolume: Bool) -> String {

@@ -69,6 +69,7 @@ package struct Controllers: Sendable {
                 )
                 .run()
             }
+            group.addTask { try await repositories.successors.finishAll(clock: clock) }
             if isShared {
                 group.addTask { try await assignVoters(repositories.nodes) }
                 group.addTask {

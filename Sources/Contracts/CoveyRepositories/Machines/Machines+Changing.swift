@@ -40,15 +40,17 @@ extension Machines {
         return (changed.before, changed.machine)
     }
 
-    private struct Changed: Sendable {
+    struct Changed: Sendable {
         var before: VirtualMachine
         var machine: VirtualMachine
         var operation: Operation?
     }
 
-    private func update(
+    /// - Parameter also: Adds more to the transaction.
+    func update(
         _ id: MachineID, expected: Revision?, requestID: String?, kind: OperationKind?, parameters: String,
-        dryRun: Bool, change: @Sendable (inout VirtualMachine) throws -> Void
+        dryRun: Bool, also: @Sendable (inout Draft) -> Void = { _ in },
+        change: @Sendable (inout VirtualMachine) throws -> Void
     ) async throws -> Changed {
         var repeatable: Request?
         if let requestID = requestID ?? kind.map({ _ in core.ids.next(Operation.self).description }) {
@@ -93,6 +95,11 @@ extension Machines {
             try await Volumes(core).passProtection(from: before, &loaded, &draft)
             try await changeNetworks(from: before.spec, &loaded, &draft)
             if dryRun { return Changed(before: before, machine: loaded.resource) }
+            // Whoever removes a VM while it is being replaced wants no successor either.
+            if kind == .deleteMachine, before.spec.deleting {
+                draft.delete(KeySpace.successor(tenant, loaded.record.name))
+            }
+            also(&draft)
             let value = try VirtualMachine.specFormat.encode(loaded.record, over: loaded.specEntry.value)
             draft.replace(loaded.specEntry, value)
             try table.wake(loaded, &draft)

@@ -35,11 +35,13 @@ package struct Machines: ResourceRepository {
         ) { _, _ in }
     }
 
-    /// - Parameter also: Adds more to the transaction.
+    /// - Parameters:
+    ///   - isSuccessor: Whether it is the stored ``Successor`` of its name, to which all others yield.
+    ///   - also: Adds more to the transaction.
     func create(
         _ tenant: Tenant, name: String, labels: [String: String], spec: MachineSpec, node: NodeID?,
         ttl: Duration? = nil, requestID: String, kind: OperationKind = .createMachine, trace: String?,
-        requested: MachineSpec? = nil,
+        requested: MachineSpec? = nil, isSuccessor: Bool = false,
         also: (MachineID, inout Draft) async throws -> Void
     ) async throws -> (machine: VirtualMachine, operation: Operation) {
         var machine = try make(tenant, name, labels, spec, node, ttl)
@@ -59,7 +61,12 @@ package struct Machines: ResourceRepository {
             try spec.source.map { RecordCoding.digest(["clone", $0.machine.description, name].map { Array($0.utf8) }) }
             ?? core.digest(kind, name, labels, asked)
         do {
-            return try await create(machine, node, requestID, kind, digest, also)
+            var isRetry = false
+            return try await create(machine, node, requestID, kind, digest) { [metadata = machine.metadata] id, draft in
+                defer { isRetry = true }
+                if !isSuccessor { try await Successors(core: core).reserveName(of: metadata, isRetry: isRetry, &draft) }
+                try await also(id, &draft)
+            }
         } catch let error as CoveyError {
             // The VM that has the volume, address, port or capacity may be the one that this request created before;
             // its image may be gone.

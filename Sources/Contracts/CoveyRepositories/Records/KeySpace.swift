@@ -192,6 +192,11 @@ enum KeySpace {
     static func replicas(_ service: ServiceID) -> StoreKey { "service-replica/\(service)/" }
     static func replica(_ service: ServiceID, _ machine: MachineID) -> StoreKey { "\(replicas(service))\(machine)" }
 
+    static let successors: StoreKey = "successor/"
+    static func successor(_ tenant: String, _ name: String) -> StoreKey {
+        "successor/\(escaped(tenant))/\(escaped(name))"
+    }
+
     static let allBackupCredentials: StoreKey = "credentials/backup-store/"
     static func backupCredentials(_ store: Identifier<BackupStore>) -> StoreKey { "\(allBackupCredentials)\(store)" }
 

@@ -10,6 +10,18 @@ package struct Caller: Hashable, Sendable, CustomStringConvertible {
     /// Whether the call ends because this daemon stops, so that its caller may resume it with the next one.
     package static func mayResume() -> Bool { shutdown?.isRaised ?? false }
 
+    /// Runs `body` to its end even if the caller leaves. Only the daemon's stop cancels it.
+    static func evenIfLeft<T: Sendable>(_ body: @escaping @Sendable () async throws -> T) async throws -> T {
+        let work = Task { try await body() }
+        let watch = Task {
+            guard let shutdown else { return }
+            await shutdown.wait()
+            work.cancel()
+        }
+        defer { watch.cancel() }
+        return try await work.value
+    }
+
     /// Such as `uid:1000`, `token:team/ci`, `user:NAME`, or `node:` and an id.
     package var description: String
     /// The node that sent the call, for itself or for a caller.

@@ -113,7 +113,7 @@ struct VolumeRestore: Sendable {
         }
         source.progress(OperationStage(name: "replace", state: .running))
         // A caller that leaves must not leave the old volumes behind.
-        try await Task { [self] in for old in replaced { try await discard(old) } }.value
+        try await Caller.evenIfLeft { [self] in for old in replaced { try await discard(old) } }
         notes += replaced.map {
             "the former volume \($0.metadata.labels[RestoredLabel.replaced] ?? "") is in the trash"
         }

@@ -68,36 +68,17 @@ struct MachineReplacement: Sendable {
         try preflight.conclude()
     }
 
+    /// Once the old VM is marked as deleted, the controllers finish what this call leaves undone.
     func carryOut() async throws -> (machine: VirtualMachine, operation: Operation) {
-        let deletion = try await repositories.machines.updateSpec(
-            old.metadata.id, expected: Revision(old.metadata.revision), requestID: context.requestID(""),
-            kind: .deleteMachine
-        ) { spec in
-            spec.markDeleted(because: .replaced)
-            spec.wanted = .stopped
+        let spec = try await MachineClaims(context: context)
+            .settled(successor.spec, in: tenant, on: routing.target, dryRun: false)
+        let stored = Successor(
+            of: old, labels: successor.metadata.labels, spec: spec, node: routing.boundAtOnce, ttl: ttl,
+            requestID: requestID)
+        if let deletion = try await repositories.successors.begin(stored, expected: Revision(old.metadata.revision)) {
+            try await context.finish(deletion, within: Self.deletionLimit + old.spec.stopTimeout)
         }
-        if let operation = deletion.operation {
-            try await context.finish(operation, within: Self.deletionLimit + old.spec.stopTimeout)
-        }
-        do { return try await createSuccessor() } catch let error as CoveyError {
-            throw CoveyError(
-                error.code, "the old VM is deleted, but the new one cannot be created: \(error.message)",
-                remedy: "apply the file again, or bring the old VM back: see covey trash ls")
-        }
-    }
-
-    private func createSuccessor() async throws -> (machine: VirtualMachine, operation: Operation) {
-        let metadata = successor.metadata
-        let made = try await MachineClaims(context: context).claiming(
-            for: successor.spec, in: tenant, on: routing.target
-        ) { spec in
-            // Unlike a creation, a start that fails leaves the VM with the options that no stack file has.
-            try await repositories.machines.create(
-                tenant, name: metadata.name, labels: metadata.labels, spec: spec, node: routing.boundAtOnce, ttl: ttl,
-                requestID: requestID, kind: spec.wanted == .stopped ? .createMachine : .startMachine)
-        }
-        return (
-            made.machine.status.node == nil ? try await routing.decided(made.machine) : made.machine, made.operation
-        )
+        let (machine, operation) = try await repositories.successors.create(stored)
+        return (machine.status.node == nil ? try await routing.decided(machine) : machine, operation)
     }
 }

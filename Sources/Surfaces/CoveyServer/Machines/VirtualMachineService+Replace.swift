@@ -7,15 +7,19 @@ extension VirtualMachineService {
     package func replace(
         request: Covey_V1_ReplaceVirtualMachineRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachineMutation {
+        let requestID = context.requestID(request.requestID)
+        let successors = context.repositories.successors
+        if let made = try await successors.result(of: requestID, Tenant(named: request.tenant), request.name) {
+            return mutation(made.machine, made.operation)
+        }
         let old = try await machine(request.tenant, request.name)
         try old.checkReplaceable(at: request.hasExpectedRevision ? request.expectedRevision : nil)
         let replacement = try await MachineReplacement(
-            of: old, MachinePatch(request.patch), context, requestID: context.requestID(request.requestID),
+            of: old, MachinePatch(request.patch), context, requestID: requestID,
             dryRun: request.dryRun)
         try await replacement.check()
         if request.dryRun { return mutation(replacement.successor, nil) }
-        // A caller that leaves must not leave the VM deleted.
-        let made = try await Task { try await replacement.carryOut() }.value
+        let made = try await replacement.carryOut()
         return mutation(made.machine, made.operation)
     }
 }
