@@ -208,6 +208,38 @@ extension HistoryTests {
         }
     }
 
+    @Test("a stack's backup fails cleanly on a full disk, and is whole or absent during a drain")
+    func obstructedBackup() async throws {
+        let hosts = getenv("COVEY_SOAK") == nil ? ["b"] : ["a", "b", "c"]
+        try await Scenario.with(networks: true) { scenario in
+            try await scenario.createShop()
+            for host in hosts {
+                try await scenario.fleet.apply(.fillDisk, to: host)
+                let reply = try await scenario.attempt("backup create --stack shop")
+                #expect(reply.code != nil && reply.code != 0 && reply.error.contains("space"), "\(reply)")
+                try await scenario.fleet.apply(.freeDisk, to: host)
+                try await scenario.expectAll("one")
+                #expect(try await scenario.backups().isEmpty)
+            }
+            for host in hosts {
+                let before = try await scenario.backups().count
+                try await scenario.simulated.launch(["node", "drain", host], on: "a")
+                let reply = try await scenario.attempt("backup create --stack shop")
+                try await scenario.simulated.awaitLaunched()
+                #expect(reply.code != nil, "\(reply)")
+                #expect(try await scenario.backups().count == before + (reply.code == 0 ? 1 : 0))
+                try await scenario.covey("node uncordon \(host)")
+                try await scenario.expectAll("one")
+            }
+            try await scenario.covey("backup create --stack shop")
+            for backup in try await scenario.backups() {
+                try await scenario.covey("backup restore \(backup.id) --as copy")
+                try await scenario.expectAll("one", prefix: "copy-")
+                try await scenario.remove(prefix: "copy-")
+            }
+        }
+    }
+
     @Test("after the loss of one node, --keep-existing restores only what was lost")
     func partOfStack() async throws {
         try await Scenario.with(networks: true) { scenario in

@@ -12,10 +12,15 @@ struct LongStackBackupTests {
     @Test("the disks of two VMs on different nodes that write in turns agree")
     func instant() async throws { try await run("Instant") }
 
+    @Test(
+        "a restore or a replacement finishes after its daemon was killed",
+        arguments: ["Killed.test_restore", "Killed.test_replacement"])
+    func killed(scenario: String) async throws { try await run(scenario) }
+
     private func run(_ scenario: String) async throws {
         let software = try await SoftwareScope.root()
         let clients = try await DockerClients.prefix()
-        let fixtures = scenario == "Instant" ? "" : try await DockerClients.fixtures()
+        let fixtures = ["Stack", "Compose"].contains(scenario) ? try await DockerClients.fixtures() : ""
         try await LocalCluster.with { cluster in
             let outcome = try await runProgram(
                 "python3", ["-B", "\(Programs.checkout)/Tests/CoveyMachineTests/Services/recovery.py", scenario],

@@ -5,6 +5,7 @@ import os
 import re
 import shlex
 import shutil
+import signal
 import subprocess
 import unittest
 from pathlib import Path
@@ -261,6 +262,80 @@ class Instant(Cluster):
             seen.append(numbers[0])
         # Their connection has outlasted each pause.
         self.assertEqual(seen, sorted(set(seen)))
+
+
+class Killed(Cluster):
+    """Kills the daemon that was asked, while the other two nodes keep running."""
+
+    file = """stack: shop
+networks:
+  back: {}
+volumes:
+  data: { size: 64M }
+machines:
+  files:
+    image: site
+    command: [sh, -c, "trap '' TERM QUIT; httpd -p 8080 -h /data; sleep 9999"]
+    stopTimeout: 8s
+    volumes: ["data:/data"]
+    networks: [back]
+services:
+  web: { image: site, minReady: 1s, networks: [back], ready: "http:80/", after: [files] }
+"""
+
+    def restart(self, number):
+        pid = int((DIRECTORY / "a.pid").read_text())
+        os.kill(pid, number)
+        eventually(lambda: "covey" not in run(["ps", "-o", "args=", "-p", str(pid)], None).stdout.split("[")[0])
+        run(script("start", "a"))
+        hosts.await_nodes()
+
+    def remove(self):
+        covey("service rm web")
+        covey("rm -f files")
+        for line in ("volume rm data", "network rm back", "image rm site", "kernel rm old"):
+            covey(line)
+
+    def expect_whole(self):
+        self.assertEqual(covey("exec files cat /data/mark /mark").stdout, "volume\nroot\n")
+        self.assertEqual({line.split()[0] for line in self.apply(self.file).splitlines()[1:]}, {"keep"})
+
+    def test_restore(self):
+        hosts.add_image("site")
+        self.apply(self.file)
+        covey("exec files -- sh -c 'echo volume >/data/mark; echo root >/mark; sync'")
+        covey("backup create --stack shop")
+        self.remove()
+        restore = "backup restore --stack shop"
+        stages = [line for line in covey(restore).stderr.splitlines() if not line.startswith("note:")]
+        self.assertGreaterEqual(len(stages), 5, stages)
+        for stage in stages:
+            self.remove()
+            with subprocess.Popen(hosts.covey_command(restore), stderr=subprocess.PIPE, text=True) as command:
+                self.assertIn(f"{stage}\n", command.stderr)
+                print(f"killing the daemon at: {stage}", flush=True)
+                self.restart(signal.SIGKILL)
+                command.communicate(timeout=300)
+            self.assertNotEqual(command.returncode, 0)
+            covey(restore)
+            self.expect_whole()
+        eventually(lambda: covey("doctor --leaks"))
+
+    def test_replacement(self):
+        hosts.add_image("site")
+        self.apply(self.file)
+        covey("exec files -- sh -c 'echo volume >/data/mark'")
+        covey("vm set files --label by=hand")
+        for number in (signal.SIGTERM, signal.SIGKILL):
+            (DIRECTORY / "stack.yaml").write_text(self.file.replace("9999", f"999{number}"))
+            old = read("vm inspect files")["metadata"]["id"]
+            with subprocess.Popen(hosts.covey_command(f"apply --replace -f {DIRECTORY}/stack.yaml")) as command:
+                eventually(lambda: read("vm inspect files")["spec"].get("deleting"))
+                command.kill()
+            self.restart(number)
+            eventually(lambda old=old: read("vm inspect files")["metadata"]["id"] != old)
+            eventually(lambda: covey("exec files cat /data/mark").stdout == "volume\n")
+            self.assertEqual(read("vm inspect files")["metadata"]["labels"]["by"], "hand")
 
 
 if __name__ == "__main__":
