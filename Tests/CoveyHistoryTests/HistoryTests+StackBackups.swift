@@ -240,6 +240,31 @@ extension HistoryTests {
         }
     }
 
+    @Test("no backup lacks a VM because it is being replaced")
+    func backupInReplacement() async throws {
+        let file = """
+            stack: shop
+            machines:
+              app: { image: img, memory: 128M, disk: 32M, node: a }
+              db: { image: img, memory: 128M, disk: 32M, node: b, args: [sleep, V] }
+            """
+        try await Scenario.with(networks: true) { scenario in
+            try await scenario.apply(file)
+            let old = try await scenario.machine("db").metadata.id
+            // Its deletion has to wait for its node.
+            try await scenario.fleet.apply(.cut, to: "b")
+            let changed = try scenario.store(file.replacing("V]", with: "V2]"))
+            try await scenario.simulated.launch(["apply", "--replace", "-f", changed], on: "a")
+            try await scenario.until("db is being deleted") { $0.machines.contains(where: \.spec.deleting) }
+            #expect(try await scenario.covey("backup create --stack shop", exits: 4).contains("db is being replaced"))
+            try await scenario.fleet.apply(.reconnect, to: "b")
+            try await scenario.simulated.awaitLaunched()
+            #expect(try await scenario.machine("db").metadata.id != old)
+            try await scenario.covey("backup create --stack shop")
+            #expect(try await scenario.backups("db").count == 1)
+        }
+    }
+
     @Test("after the loss of one node, --keep-existing restores only what was lost")
     func partOfStack() async throws {
         try await Scenario.with(networks: true) { scenario in

@@ -6,6 +6,7 @@ import re
 import shlex
 import shutil
 import signal
+import socket
 import subprocess
 import unittest
 from pathlib import Path
@@ -204,8 +205,8 @@ volumes:
 
     def compose(self, *words):
         docker = [f"{os.environ['DOCKER']}/bin/docker", "--config", DIRECTORY / "docker"]
-        socket = f"unix://{DIRECTORY}/{self.on}/covey-docker.sock"
-        done = run([*docker, "-H", socket, "compose", "-f", DIRECTORY / "compose.yaml", *words])
+        address = f"unix://{DIRECTORY}/{self.on}/covey-docker.sock"
+        done = run([*docker, "-H", address, "compose", "-f", DIRECTORY / "compose.yaml", *words])
         print(done.stderr, end="", flush=True)
         return done.stdout
 
@@ -327,9 +328,11 @@ services:
         covey("exec files -- sh -c 'echo volume >/data/mark'")
         covey("vm set files --label by=hand")
         for number in (signal.SIGTERM, signal.SIGKILL):
-            (DIRECTORY / "stack.yaml").write_text(self.file.replace("9999", f"999{number}"))
             old = read("vm inspect files")["metadata"]["id"]
-            with subprocess.Popen(hosts.covey_command(f"apply --replace -f {DIRECTORY}/stack.yaml")) as command:
+            sender, standard_input = socket.socketpair()
+            with sender:
+                sender.sendall(self.file.replace("9999", f"999{number}").encode())
+            with standard_input, subprocess.Popen(hosts.covey_command("apply --replace -f -"), stdin=standard_input) as command:
                 eventually(lambda: read("vm inspect files")["spec"].get("deleting"))
                 command.kill()
             self.restart(number)

@@ -8,10 +8,19 @@ struct StackBackupPlan: Sendable {
 
     /// Errors: all that keeps the backup from having every disk that matters.
     init(of name: String, in tenant: Tenant, _ repositories: Repositories, leader: NodeID) async throws {
-        let members = try await repositories.stacks.members(tenant, name)
-        guard !members.isEmpty, let record = try await repositories.stacks.record(tenant, name) else {
+        guard let record = try await repositories.stacks.record(tenant, name) else {
             throw CoveyError.notFound("stack", name)
         }
+        // A replacement may end or begin while the members are read.
+        var replaced = try await repositories.successors.names(in: record)
+        let members = try await repositories.stacks.members(tenant, name)
+        replaced.formUnion(try await repositories.successors.names(in: record))
+        if let machine = replaced.min() {
+            throw CoveyError(
+                .conflict, "vm \(machine) is being replaced", remedy: "try again when that has finished",
+                retryable: true)
+        }
+        guard !members.isEmpty else { throw CoveyError.notFound("stack", name) }
         let present = try await repositories.nodes.present().union([leader])
         let newPart = { repositories.inventories.nextID(Backup.self) }
         manifest = StackManifest(record)

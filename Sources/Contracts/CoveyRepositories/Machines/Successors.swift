@@ -94,6 +94,15 @@ package struct Successors: Sendable {
         return (first.resource, operation)
     }
 
+    /// The names of a stack's VMs that are being replaced. Such a VM is no member of the stack meanwhile.
+    package func names(in stack: StackRecord) async throws -> Set<String> {
+        let entries = try await core.store.list(KeySpace.successors(stack.metadata.tenant)).entries
+        let successors = try entries.map { entry in try machines.table.read(entry) { try Successor.format.decode($0) } }
+        let declared = stack.spec.declaration.workloads
+        return Set(
+            successors.filter { $0.labels.stackName == stack.metadata.name || declared[$0.name] != nil }.map(\.name))
+    }
+
     /// Creates the successors whose predecessors are gone, for as long as it is not cancelled. Errors: the store's.
     package func finishAll(clock: StoreClock) async throws {
         while true {

@@ -193,9 +193,8 @@ enum KeySpace {
     static func replica(_ service: ServiceID, _ machine: MachineID) -> StoreKey { "\(replicas(service))\(machine)" }
 
     static let successors: StoreKey = "successor/"
-    static func successor(_ tenant: String, _ name: String) -> StoreKey {
-        "successor/\(escaped(tenant))/\(escaped(name))"
-    }
+    static func successors(_ tenant: String) -> StoreKey { "successor/\(escaped(tenant))/" }
+    static func successor(_ tenant: String, _ name: String) -> StoreKey { "\(successors(tenant))\(escaped(name))" }
 
     static let allBackupCredentials: StoreKey = "credentials/backup-store/"
     static func backupCredentials(_ store: Identifier<BackupStore>) -> StoreKey { "\(allBackupCredentials)\(store)" }

@@ -64,7 +64,7 @@ private struct BackupStoreAddCommand: ClientVerb {
     private static func read(_ path: String?) async throws -> String {
         guard let path else { return "" }
         let bytes = try await BlockingPool().run {
-            do { return try readFile(path == "-" ? "/dev/stdin" : path, limit: 1 << 20) } catch {
+            do { return try readInput(path, limit: 1 << 20) } catch {
                 throw CoveyError(.invalid, "cannot read \(path)", remedy: "pass the path of a file", cause: error)
             }
         }

@@ -92,7 +92,7 @@ struct ApplyCommand: Verb {
     private static func text(of file: String) async throws -> String {
         let bytes = try await BlockingPool("covey-stack").run { () throws -> [UInt8] in
             do {
-                return try readFile(file == "-" ? "/dev/stdin" : file, limit: 4 << 20)
+                return try readInput(file, limit: 4 << 20)
             } catch let error as SystemError where error.isErrno(ENOENT) {
                 throw CoveyError(
                     .notFound, "file \(file) does not exist", remedy: "specify a stack file, or - for standard input")
@@ -111,7 +111,8 @@ extension StackStep {
         let name = resource.name
         let remedy =
             resource.kind == .services
-            ? "covey service update \(name) --image \(image)" : "covey vm rm -f \(name), and apply again"
+            ? "covey service update \(name) --image \(image)"
+            : "delete the VM and its root disk with covey vm rm -f \(name), and apply again"
         return "\(name) keeps the image that was named \(image); for the new one: \(remedy)"
     }
 }
