@@ -137,12 +137,18 @@ final class Scenario {
     /// Writes `marker` followed by a text to a VM's first volume, or to its root disk.
     func write(_ text: String, to machine: VirtualMachine, root: Bool = false) async throws {
         let host = try await host(machine.status.node)
-        try #require(try await fleet.write("marker\(text)", to: serial(machine, root), of: machine, on: host))
+        try await until("\(machine.metadata.name) takes a write") { _ in
+            try await fleet.write("marker\(text)", to: serial(machine, root), of: machine, on: host)
+        }
     }
 
+    /// Like a write, it waits while a stack's backup pauses the VM.
     func read(_ machine: VirtualMachine, root: Bool = false) async throws -> String {
-        let markers = try await fleet.markers(of: machine, on: try await host(machine.status.node))
-        return String(try #require(markers?[serial(machine, root)]).dropFirst("marker".count))
+        let host = try await host(machine.status.node)
+        let markers = try await eventually("\(machine.metadata.name) runs") { _ in
+            try await fleet.markers(of: machine, on: host)
+        }
+        return String(try #require(markers[serial(machine, root)]).dropFirst("marker".count))
     }
 
     /// Reads a volume through a new VM.

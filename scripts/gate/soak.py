@@ -42,7 +42,7 @@ LONG_SHARDS = {
     "firecracker-mixed": r"\.LongFirecracker(Cluster|Feature)Tests/",
     "firecracker-stress": r"\.LongFirecracker(Recovery|Resume)Tests/",
     FRESH_HOST: r"\.LongFreshHostTests/",
-    "histories": r"\.HistoryTests/(?!planIsAction|interrupted)",
+    "histories": r"\.HistoryTests/(?!planIsAction|interrupted|obstructed)",
     "histories-real": r"\.LongHistoryTests/",
     "kvm": r"\.LongKVMTests/",
     "manual-cluster": r"\.ManualTests/cluster",
