@@ -48,6 +48,28 @@ extension Rig {
         }
     }
 
+    @Test("a VM that a new daemon finds half deleted keeps its tap until its VMM is gone")
+    func halfDeleted() async throws {
+        try await Rig.with { rig in
+            try rig.start()
+            let (machine, created) = try await rig.create("web")
+            _ = try await rig.wait(created)
+            let key = InterfaceKey(machine: machine.metadata.id, index: 0)
+            await rig.kill()
+            let deletion = try #require(
+                try await rig.want(key.machine, .deleteMachine) { $0.markDeleted(because: .requested) })
+            let (tapsInUse, report) = AsyncStream<Int>.makeStream()
+            try rig.start(
+                faults: FaultPoints { [networks = rig.networks] point in
+                    if point == "delete.recorded" { report.yield(networks.state.withLock { $0.taps.count }) }
+                })
+            _ = try await rig.wait(deletion)
+            report.finish()
+            #expect(await tapsInUse.first { _ in true } == 1)
+            #expect(await rig.networks.tap(key) == nil)
+        }
+    }
+
     @Test("a bridge outlasts its last VM, until it has been idle or the daemon stops", arguments: [false, true])
     func idleBridge(stopsDaemon: Bool) async throws {
         try await Rig.with { rig in

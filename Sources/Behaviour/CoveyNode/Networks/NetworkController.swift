@@ -216,6 +216,10 @@ actor NetworkController {
             await note(machine)
             if machine.status.hasRun, carried[machine.metadata.id] == nil {
                 carried[machine.metadata.id] = named[machine.metadata.id]
+                // Its VMM keeps the tap until the worker has stopped it. After the first listing, that may be over.
+                if machine.spec.deleting, !machine.spec.networks.isEmpty, !isSettled {
+                    carried[machine.metadata.id] = try? await interfaces(of: machine)
+                }
                 if machine.mayHaveForeignIdentity { apartMachines.insert(machine.metadata.id) }
             }
             updateDNS(of: machine.metadata.id)
