@@ -7,6 +7,7 @@ package func stopAllThreads(of pid: Int32) async throws {
     try check("kill", "\(pid)") { kill(pid, SIGSTOP) }
     try await withDeadline(.seconds(60), "stopping process \(pid)") {
         while try listFolder("/proc/\(pid)/task").contains(where: { isRunning($0, of: pid) }) {
+            // It polls, since only a parent is told of a stop, and the caller need not be the parent.
             try await Task.sleep(for: .milliseconds(2))
         }
     }

@@ -108,7 +108,7 @@ package struct Successors: Sendable {
         while true {
             let (entries, revision) = try await core.store.list(KeySpace.successors)
             for entry in entries { try await finish(entry) }
-            // The daemon that was asked does not wait for this.
+            // A predecessor's removal changes no key here. Polling is enough, since this only stands in for a lost caller.
             let wait = Duration.seconds(entries.isEmpty ? 300 : 2)
             try await core.store.changed(
                 KeySpace.successors, after: revision, until: clock.elapsed() + wait, clock: clock)
