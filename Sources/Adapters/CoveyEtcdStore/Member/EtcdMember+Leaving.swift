@@ -73,15 +73,16 @@ extension EtcdMember {
                     }
                     try await voter.confirm()
                 }
-            } catch let error as CoveyError where error.code == .unavailable {
+            } catch let error as CoveyError where error.code == .unavailable || error.code == .conflict {
                 guard ContinuousClock.now < end else {
+                    if error.code == .conflict { throw error }
                     throw CoveyError(
                         .conflict, "the etcd member \(record.name) cannot leave: the others have no quorum without it",
                         remedy: "start the other members first; if they are permanently lost: covey system restore "
                             + "--survivor",
                         cause: error)
                 }
-                // A member that was started a moment ago is not counted yet.
+                // A member that has just started, or is in an election, does not count as healthy yet.
                 try await Task.sleep(for: .milliseconds(500))
             }
         }
