@@ -136,5 +136,7 @@ final class PretendSupervisor: ProcessSupervisor {
 
     func forget(_ name: String) async throws { _ = state.withLock { $0.entries.removeValue(forKey: name) } }
 
+    func limitMemory(of name: String, to limit: ByteCount) {}
+
     func limitations() async throws -> [String] { [] }
 }

@@ -30,14 +30,81 @@ func translate(_ json: String) throws -> ContainerRequest {
         "what a VM cannot do is refused by name, with an alternative",
         arguments: [
             (#""PidMode": "host""#, "PidMode=host"), (#""NetworkMode": "host""#, "NetworkMode"),
-            (#""Devices": [{}]"#, "Devices"),
+            (#""Devices": [{"PathOnHost": "/dev/dri"}]"#, "/dev/dri"),
+            (#""Devices": [{"PathOnHost": "/dev/fuse", "PathInContainer": "/dev/f"}]"#, "/dev/fuse"),
+            (#""Binds": ["/sys:/sys:ro"]"#, "/sys"),
             (#""FutureOption": 1"#, "FutureOption"), (#""Binds": ["/a:/b:rshared"]"#, "rshared"),
             (#""LogConfig": {"Type": "syslog"}"#, "syslog"),
-            (#""Mounts": [{"Type": "volume", "VolumeOptions": {"Subpath": "a"}}]"#, "Subpath"),
+            (
+                #""Mounts": [{"Type": "volume", "VolumeOptions": {"DriverConfig": {"Options": {"type": "nfs"}}}}]"#,
+                "options"
+            ),
         ])
     func refused(field: String, name: String) throws {
         let error = try #require(throws: CoveyError.self) { try translate(#"{"HostConfig": {\#(field)}}"#) }
         #expect(error.code == .unsupported && error.message.contains(name) && error.remedy != nil)
+    }
+
+    @Test("what a VM has anyway is accepted, and nothing of the host is mounted for it")
+    func provided() throws {
+        let request = try translate(
+            """
+            {"HostConfig": {"IpcMode": "host", "Devices": [{"PathOnHost": "/dev/net/tun", "PathInContainer": "/dev/net/tun"}],
+             "Binds": ["/lib/modules:/lib/modules:ro", "/dev/fuse:/dev/fuse", "/sys/fs/cgroup:/sys/fs/cgroup"]}}
+            """)
+        #expect(request.vm.shares.isEmpty && request.joined.isEmpty && request.warnings.count == 3)
+    }
+
+    @Test("a volume is attached once for all its paths and subpaths, and one with o=bind is a bind mount")
+    func volumes() throws {
+        let request = try translate(
+            """
+            {"HostConfig": {"Binds": ["v:/www:ro", "v:/data"], "Mounts": [
+              {"Type": "volume", "Source": "v", "Target": "/part", "VolumeOptions": {"Subpath": "a/b/"}},
+              {"Type": "volume", "Source": "b", "Target": "/b", "VolumeOptions": {"Subpath": "c",
+               "DriverConfig": {"Options": {"type": "none", "o": "bind,ro", "device": "/srv"}}}}]}}
+            """)
+        #expect(request.vm.volumes == [VolumeMount(volume: "v", path: "/part")])
+        let views = request.vm.runtimeOptions.volumeViews.map { "\($0.subpath) \($0.path) \($0.readOnly)" }
+        #expect(views == ["/a/b /part false", " /www true", " /data false"])
+        #expect(request.vm.shares.map { "\($0.hostPath) \($0.readOnly)" } == ["/srv/c true"])
+        #expect(request.boundVolumes == ["/b": "b"])
+        #expect(throws: CoveyError.self) {
+            try translate(
+                #"{"HostConfig": {"Mounts": [{"Type": "volume", "Source": "v", "VolumeOptions": {"Subpath": "../a"}}]}}"#
+            )
+        }
+    }
+
+    @Test("a host name is an alias, except on the default network")
+    func hostname() throws {
+        for (network, aliases) in [("shop", ["broker"]), ("bridge", [])] {
+            let request = try translate(#"{"Hostname": "broker", "HostConfig": {"NetworkMode": "\#(network)"}}"#)
+            #expect(request.vm.networks?.map(\.aliases) == [aliases])
+        }
+    }
+
+    @Test("the check predicts what happens to a service in a profile")
+    func predictions() throws {
+        func service(_ name: String, _ mounts: String..., isLate: Bool = false) -> ComposeService {
+            let volumes = mounts.map {
+                JSONValue.fields(["source": $0.halves(":").name, "read_only": $0.hasSuffix(":ro")])
+            }
+            var keys: [String: JSONValue] = ["volumes": .array(volumes)]
+            if isLate { keys["profiles"] = .array(["tools"]) }
+            return ComposeService(name: name, keys: keys)
+        }
+        let cases: [(ComposeService, String?)] = [
+            (service("db", "rows", "/etc/localtime"), nil), (service("app", "media", "/p/src", "/etc/localtime"), nil),
+            (service("backup", "rows:ro", "media:ro", isLate: true), "copies"),
+            (service("restore", "rows", "media", isLate: true), "cannot start"),
+            (service("shell", "rows", isLate: true), "one VM with db"), (service("scan", "/p:ro"), "reads what app"),
+        ]
+        let groups = ComposeGroups(cases.map(\.0), volumes: [:])
+        for (service, text) in cases {
+            let predicted = groups.prediction(for: service)
+            #expect(text.map { predicted?.contains($0) == true } ?? (predicted == nil), "\(predicted as Any)")
+        }
     }
 
     @Test("unset values pass, and a hint without effect is a warning")

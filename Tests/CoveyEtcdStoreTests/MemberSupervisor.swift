@@ -88,6 +88,8 @@ final class MemberSupervisor: ProcessSupervisor {
         state.withLock { $0.children[name] = nil }
     }
 
+    func limitMemory(of name: String, to limit: ByteCount) {}
+
     func limitations() async throws -> [String] { [] }
 
     private func child(_ name: String) throws -> Child {

@@ -141,6 +141,8 @@ final class PlayingSupervisor: ProcessSupervisor {
 
     func forget(_ name: String) async throws { state.withLock { _ = $0.entries.removeValue(forKey: name) } }
 
+    func limitMemory(of name: String, to limit: ByteCount) {}
+
     func limitations() async throws -> [String] { [] }
 
     private func entry(_ name: String) throws -> Entry {

@@ -134,6 +134,14 @@ import Testing
                 }
             }
             #expect(limited + sentences.count == wanted.count, "\(sentences)")
+            guard !sentences.contains(where: { $0.hasPrefix("memory") }) else { return }
+            try await fixture.client.limitMemory(of: "limited", to: .mebibytes(256))
+            try await fixture.client.limitMemory(of: "limited", to: .mebibytes(128))
+            // It would leave the process no margin.
+            let refused = await #expect(throws: CoveyError.self) {
+                try await fixture.client.limitMemory(of: "limited", to: .mebibytes(1))
+            }
+            #expect(refused?.code == .conflict && fileExists("/proc/\(pid)/fd/0"))
         }
     }
 

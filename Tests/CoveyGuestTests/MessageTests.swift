@@ -42,7 +42,7 @@ import Testing
         .goOn(
             GuestGoingOn(clock: Timestamp(milliseconds: 7), seed: [], copy: GuestCopy(identity: "", hostname: "h"))),
         .goOn(GuestGoingOn(clock: Timestamp(milliseconds: 7), seed: [], copy: MessageTests.itself)),
-        .goOn(MessageTests.sharing), .flush,
+        .goOn(MessageTests.sharing), .flush, .returnMemory(.gibibytes(4)),
     ]
 
     private static var sharing: GuestGoingOn {

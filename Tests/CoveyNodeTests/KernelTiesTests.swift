@@ -32,7 +32,10 @@ struct KernelTiesTests {
         let machine = VirtualMachine(
             metadata: Metadata(id: ids.next(), name: "c", tenant: tenant, createdAt: Timestamp(milliseconds: 1)),
             spec: spec, status: MachineStatus())
-        return KernelTies(machine, hostPaths: spec.shares.map(\.hostPath))
+        let sources = spec.shares.map {
+            ShareSource(path: $0.hostPath, identity: [], isFile: $0.hostPath.contains("."))
+        }
+        return KernelTies(machine, sources: sources)
     }
 
     private func layout(_ ties: KernelTies, joining present: ShareLayout? = nil) -> ShareLayout {
@@ -40,12 +43,12 @@ struct KernelTiesTests {
         return ShareLayout(ties.machine, run: 1, sources: sources, present: present?.servers)
     }
 
-    @Test("a common mount ties two containers only if one writes to it")
+    @Test("a common mount ties two containers only if one writes to a volume, or both to a path")
     func ties() {
         let cases: [(String, String, KernelTies.Tie?)] = [
             ("1", "1:ro", .required("volume 1")), ("1:ro", "1:ro", nil), ("1", "2", nil), ("/a", "/a", .required("/a")),
-            ("/a", "/a:ro", .preferred), ("/a", "/a/b", .preferred), ("/a", "/ab", nil),
-            ("/dev/null", "/dev/null", nil),
+            ("/a", "/a:ro", nil), ("/a", "/a/b", .preferred), ("/a", "/ab", nil),
+            ("/dev/null", "/dev/null", nil), ("/etc/localtime", "/etc/localtime", nil),
         ]
         for (one, other, tie) in cases {
             #expect(container(one).tie(to: container(other)) == tie)
@@ -61,16 +64,40 @@ struct KernelTiesTests {
         }
     }
 
-    @Test("a VM has room for the whole group and one more, within the host's bounds")
+    @Test("a reader follows a writer of its directory, but never merges two groups")
+    func readers() {
+        let writers = [container("/p/a"), container("/p/b"), container("/p/b/c")]
+        let reader = container("/p:ro")
+        let seen = KernelNeighbours(reader, among: writers)
+        #expect(seen.group.isEmpty && seen.leaders.count == 3 && seen.expected.map(\.id) == writers.suffix(2).map(\.id))
+        let first = KernelNeighbours(writers[0], among: writers.dropFirst() + [reader])
+        #expect(first.group.isEmpty && first.followers.map(\.id) == [reader.id])
+        let tied = container("/p:ro", "1")
+        #expect(KernelNeighbours(tied, among: writers + [container("1")]).leaders.isEmpty)
+        #expect(KernelNeighbours(writers[0], among: [tied, container("1")]).followers.isEmpty)
+
+        #expect(container("/p/a.sql:ro").follows(container("/p/a.sql")))
+        #expect(!container("/p/a.sql:ro").follows(container("/p")))
+        #expect(container("1:ro").follows(container("1:ro")) && !container("1:ro", "2").follows(container("1:ro")))
+        #expect(container("1:ro", "2:ro").volumesRead(from: container("1")).count == 1)
+        #expect(container("1:ro", "2").volumesRead(from: container("1", "2")).isEmpty)
+    }
+
+    @Test("a VM has room for its whole group and for newcomers, within the host's bounds")
     func room() {
         let first = container("1:ro")
         let others = [container("2"), container("3"), container("1", "2")]
         let group = first.group(among: others)
         #expect(group.map(\.id) == [others[2].id, others[0].id])
-        let seat = KernelSeat(for: first, in: group, memory: .gibibytes(8), cpus: 2)
-        #expect(seat.spareMemory == .gibibytes(3) && seat.spareCPUs == 1 && seat.writableVolumes.count == 1)
-        #expect(KernelSeat(for: first, in: group, memory: .mebibytes(512), cpus: 1).spareMemory.bytes == 0)
-        #expect(KernelSeat(for: first, in: [], memory: .gibibytes(8), cpus: 2).spareMemory.bytes == 0)
+        var settings = NodeSettings()
+        settings.cpus = 4
+        let seat = KernelSeat(for: first, expecting: group, settings)
+        #expect(seat.room == .gibibytes(6) && seat.spareCPUs == 1)
+        #expect(KernelSeat(for: first, expecting: [], settings).room == .gibibytes(4))
+        #expect(KernelSeat(for: container(), expecting: [], settings).room == .gibibytes(2))
+        #expect(KernelSeat(for: container("1", owner: nil), expecting: [], settings).room.bytes == 0)
+        settings.memory = .gibibytes(2)
+        #expect(KernelSeat(for: first, expecting: group, settings).room == .gibibytes(3))
         #expect((6...2048).map { ByteCount.mebibytes($0) }.allSatisfy { $0.withGuestKernel.withoutGuestKernel == $0 })
     }
 
@@ -81,7 +108,15 @@ struct KernelTiesTests {
         let outer = layout(container("/a"), joining: layout(container("/a/b")))
         #expect(
             outer.servers.count == 1 && outer.mounts.last?.tag == "/a/b" && outer.mounts.last?.folder.path == "/m/a/b")
-        #expect(layout(container("/a/b"), joining: layout(container("/a:ro"))).servers.count == 1)
+        let reader = container("/a/b:ro")
+        let before = layout(reader)
+        for (written, subpath, path) in [("/a", "/b", "/m/a/b"), ("/a/b/c", "", "/m/a/b/c")] {
+            let servers = layout(container(written), joining: before).servers
+            let mounts = servers.flatMap {
+                before.remounts(through: $0, among: before.servers, reader.machine.spec).mounts
+            }
+            #expect(mounts.map { [$0.subpath, $0.folder.path] } == [[subpath, path]] && mounts[0].folder.readOnly)
+        }
     }
 
     @Test("a member neither moves nor gives up its memory, and the error names the others")

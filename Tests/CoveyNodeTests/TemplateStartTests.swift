@@ -33,10 +33,11 @@ import Testing
         func adopt(_ handle: MachineHandle) async throws -> any RunningVMM { try await base.adopt(handle) }
         func destroy(_ handle: MachineHandle) async throws { try await base.destroy(handle) }
 
-        func makeTemplate(of state: SharedDescriptor, memory: ByteCount, devices: SharedDescriptor) async throws
+        func makeTemplate(of state: SharedDescriptor, memory: ByteCount, room: ByteCount, devices: SharedDescriptor)
+            async throws
             -> SharedDescriptor?
         {
-            try await base.makeTemplate(of: state, memory: memory, devices: devices)
+            try await base.makeTemplate(of: state, memory: memory, room: room, devices: devices)
         }
 
         func launch(_ plan: LaunchPlan) async throws -> any RunningVMM {

@@ -93,6 +93,8 @@ final class DirectSupervisor: ProcessSupervisor {
         await reader?.value
     }
 
+    func limitMemory(of name: String, to limit: ByteCount) {}
+
     func limitations() async throws -> [String] { ["nothing is limited"] }
 
     private func entry(_ name: String) throws -> Entry {

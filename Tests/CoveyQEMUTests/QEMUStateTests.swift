@@ -227,7 +227,7 @@ struct QEMUStateTests {
             try await run.driver.destroy(first.handle)
             let devices = "\(run.folder)/devices"
             let made = try await run.driver.makeTemplate(
-                of: SharedDescriptor(try openFile(state, .readOnly)), memory: run.plan.memory,
+                of: SharedDescriptor(try openFile(state, .readOnly)), memory: run.plan.memory, room: ByteCount(0),
                 devices: SharedDescriptor(try openFile(devices, [.readWrite, .create])))
             let memory = try #require(made)
             #expect(pwrite(memory.raw, "x", 1, 0) == -1)

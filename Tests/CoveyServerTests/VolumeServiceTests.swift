@@ -32,6 +32,10 @@ extension TestServer {
                 #expect(again.subject.metadata.id == made.subject.metadata.id)
                 #expect(
                     (await failure { try await client.volumes.create("data", size: .gibibytes(1)) })?.code == .conflict)
+                let foreign = await failure {
+                    try await client.volumes.create("bound", size: .mebibytes(16), labels: [Volume.binderLabel: "4321"])
+                }
+                #expect(foreign?.code == .denied)
                 #expect(try await client.volumes.list().map(\.metadata.name) == ["data"])
                 #expect(try await client.volumes.resize("data", to: .gibibytes(1)).subject.spec.size == .gibibytes(1))
                 let shrink = await failure { try await client.volumes.resize("data", to: .mebibytes(64)) }

@@ -122,5 +122,7 @@ private struct NoSupervisor: ProcessSupervisor {
     func signal(_ name: String, _ signal: Int32) async throws {}
     func kill(_ name: String) async throws {}
     func forget(_ name: String) async throws {}
+    func limitMemory(of name: String, to limit: ByteCount) {}
+
     func limitations() async throws -> [String] { [] }
 }

@@ -98,7 +98,7 @@ extension FirecrackerDriver: SharingVMMDriver, BootTemplateVMMDriver {
 
     /// The file itself is the template: every VMM maps it privately, and the page cache has it once.
     package func makeTemplate(
-        of state: SharedDescriptor, memory: ByteCount, devices: SharedDescriptor
+        of state: SharedDescriptor, memory: ByteCount, room: ByteCount, devices: SharedDescriptor
     ) async throws -> SharedDescriptor? {
         try await pool.run {
             try writeAll(devices.raw, SavedRun(reading: state, SaveFiles.subject).devices(in: state).bytes)

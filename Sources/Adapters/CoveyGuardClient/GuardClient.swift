@@ -139,6 +139,10 @@ package actor GuardClient: ProcessSupervisor {
 
     package func forget(_ name: String) async throws { _ = try await call(.forget(name: name)) }
 
+    package func limitMemory(of name: String, to limit: ByteCount) async throws {
+        _ = try await call(.limitMemory(name: name, limit))
+    }
+
     package func limitations() async throws -> [String] {
         guard case .limitations(let sentences) = try await call(.limitations) else { throw Self.surprise }
         return sentences

@@ -10,13 +10,13 @@ package struct GuardDescription: Hashable, Sendable {
     package var processID: Int32
     /// How often it has replaced itself by exec.
     package var replacements: Int
-    let hasJails: Bool
+    let knowsAllRequests: Bool
 
     init(_ facts: GuardFacts) {
         version = facts.programVersion
         processID = facts.pid
         replacements = Int(facts.replacements)
-        hasJails = facts.hasJails
+        knowsAllRequests = facts.hasJails && facts.changesLimits
     }
 }
 

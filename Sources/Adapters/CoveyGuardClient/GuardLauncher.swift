@@ -40,7 +40,9 @@ package struct GuardLauncher: Sendable {
             revive: { [self] in try await startIfNeeded() })
         do {
             let facts = try await client.facts()
-            if facts.version != CoveyVersion.current || !facts.hasJails { _ = try await client.replace(by: program) }
+            if facts.version != CoveyVersion.current || !facts.knowsAllRequests {
+                _ = try await client.replace(by: program)
+            }
         } catch {
             await client.close()
             throw error

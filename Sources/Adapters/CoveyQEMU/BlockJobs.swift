@@ -115,13 +115,16 @@ extension QMPClient {
             let absolute = path.hasPrefix("/") ? path : "/machine/peripheral/\(path)"
             let serial = try await execute(
                 "qom-get", .object(["path": .string(absolute), "property": .string("serial")]))
-            let node = String(top.prefix { $0 != GuestDisk.filterSeparator })
+            let hasBarrier = top.hasSuffix(WriteBarrier.suffix)
+            let below = top.dropLast(hasBarrier ? WriteBarrier.suffix.count : 0)
+            let node = String(below.prefix { $0 != GuestDisk.filterSeparator })
             let facts = nodes.first { $0["node-name"]?.text == node }
             var bitmaps: [String] = []
             if case .array(let all)? = facts?["dirty-bitmaps"] { bitmaps = all.compactMap { $0["name"]?.text } }
             disks.append(
                 GuestDisk(
-                    serial: serial.text ?? "", node: node, size: size, isWritable: medium["ro"] != .bool(true),
+                    serial: serial.text ?? "", node: node, size: size,
+                    isWritable: medium["ro"] != .bool(true) && !hasBarrier,
                     bitmaps: bitmaps))
         }
         return disks

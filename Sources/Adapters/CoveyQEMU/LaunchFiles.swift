@@ -32,6 +32,7 @@ struct LaunchFiles: Sendable {
             let file = try VMMFiles.open(disk.path, "disk", disk.readOnly ? .readOnly : .readWrite)
             try Self.checkFormat(file.raw, disk)
             pass(file, number.file)
+            if let barrier = number.barrier { pass(try WriteBarrier.makeFile(over: disk.path), barrier) }
         }
         for (interface, number) in zip(plan.interfaces, numbers.interfaces) where interface != .unplugged {
             pass(try openTap(interface.tap), number)
@@ -87,7 +88,7 @@ struct LaunchFiles: Sendable {
 
     /// Anonymous memory: it is gone with the last process that has it, and can be sealed when it becomes a template.
     private static func makeMemory(_ plan: LaunchPlan) throws -> FileDescriptor {
-        try MemoryLeft.check(for: plan.memory)
+        try MemoryLeft.check(for: plan.awaitsMigration ? plan.memory : plan.ownMemory)
         let name = "covey-\(plan.machine)"
         let file = FileDescriptor(
             owning: try check("memfd_create", name) { covey_guest_memory(name, plan.paddedMemory) })

@@ -57,9 +57,18 @@ extension QEMUCommandLine {
             arguments += node(
                 "driver=\(disk.format.rawValue),node-name=\(name),file=\(name)-file\(backing),discard=unmap",
                 readOnly: disk.readOnly)
+            var top = name
+            if let set = number.barrier {
+                let barrier = WriteBarrier(disk: name)
+                arguments += ["-add-fd", "fd=\(set),set=\(set)"]
+                for options in barrier.nodes(inSet: Int64(set)) {
+                    arguments += ["-blockdev", options.map { "\($0)=\($1)" }.sorted().joined(separator: ",")]
+                }
+                top = barrier.node
+            }
             let kind = disk.slot.map { "virtio-blk-pci,bus=\(Self.port($0))" } ?? "virtio-blk-device"
             return arguments + [
-                "-device", "\(kind),id=\(Self.device(name)),drive=\(name),serial=\(escaped(disk.serial))",
+                "-device", "\(kind),id=\(Self.device(name)),drive=\(top),serial=\(escaped(disk.serial))",
             ]
         }
     }

@@ -8,6 +8,7 @@ struct DescriptorNumbers: Hashable, Sendable {
         var file: Int32
         var between: [Int32]
         var backing: Int32?
+        var barrier: Int32?
     }
 
     /// The guest memory's file.
@@ -50,7 +51,7 @@ struct DescriptorNumbers: Hashable, Sendable {
         disks = plan.disks.map { disk in
             Disk(
                 file: number(), between: disk.between.map { _ in number() },
-                backing: disk.backing.map { _ in number() })
+                backing: disk.backing.map { _ in number() }, barrier: disk.hasBarrier ? number() : nil)
         }
         consoleInput = number()
         consoleKeeper = number()

@@ -138,16 +138,24 @@ extension QEMUDriver {
         return Jail(mounts: Jail.libraries + (own + devices).map { Jail.Mount($0) })
     }
 
-    /// The guest's memory counts as QEMU's, and so do its translation cache, heap and the page tables of both.
     static func limits(_ plan: LaunchPlan) -> ResourceLimits {
-        let guest = plan.state?.template == nil ? plan.memory : plan.memory.costWithTemplate
-        let overhead = ByteCount.mebibytes(256).bytes + ByteCount.mebibytes(16).bytes * Int64(plan.cpus)
-        let cache = plan.accelerator == .kvm ? 0 : QEMUCommandLine.translationCache(for: plan.memory).bytes
-        let tables = guest.bytes / 128
+        let guest = GuestSize(
+            memory: plan.memory, cpus: plan.cpus, accelerator: plan.accelerator,
+            hasTemplate: plan.state?.template != nil)
         // A thread a CPU, up to 64 for the disks, and a handful of QEMU's own.
         return ResourceLimits(
-            memory: ByteCount(guest.bytes + overhead + cache + tables), tasks: plan.cpus + 96,
-            cpus: plan.cpuLimit, openFiles: 1024)
+            memory: memoryLimit(for: plan.awaitsMigration ? plan.memory : plan.ownMemory, of: guest),
+            tasks: plan.cpus + 96, cpus: plan.cpuLimit, openFiles: 1024)
+    }
+
+    /// The guest's memory counts as QEMU's, and so do its translation cache, heap and the page tables of both.
+    static func memoryLimit(for used: ByteCount, of size: GuestSize) -> ByteCount {
+        // The guest's kernel keeps tables for all of its memory, and returns free pages only in blocks of 2 MiB.
+        let touched = ByteCount(min(used.bytes + used.bytes / 2 + size.memory.bytes / 32, size.memory.bytes))
+        let guest = size.hasTemplate ? touched.costWithTemplate : touched
+        let overhead = ByteCount.mebibytes(256).bytes + ByteCount.mebibytes(16).bytes * Int64(size.cpus)
+        let cache = size.accelerator == .kvm ? 0 : QEMUCommandLine.translationCache(for: size.memory).bytes
+        return ByteCount(guest.bytes + overhead + cache + guest.bytes / 128)
     }
 
     /// What QEMU said before it ended, with the files' names instead of descriptors.

@@ -6,9 +6,9 @@ internal import Glibc
 
 extension QEMUDriver: SharingVMMDriver {
     package func makeTemplate(
-        of state: SharedDescriptor, memory size: ByteCount, devices: SharedDescriptor
+        of state: SharedDescriptor, memory size: ByteCount, room: ByteCount, devices: SharedDescriptor
     ) async throws -> SharedDescriptor? {
-        try await pool.run { try SavedMemory.share(state, size, devices: devices, $0) }
+        try await pool.run { try SavedMemory.share(state, size, room: room, devices: devices, $0) }
     }
 }
 
@@ -16,9 +16,10 @@ extension SavedMemory {
     /// Makes memory of a state that anybody can map, and nobody can change. Blocks. Nil if the state is not understood,
     /// or if the host could not hold both the template and a VM that changes all of it.
     fileprivate static func share(
-        _ state: SharedDescriptor, _ size: ByteCount, devices: SharedDescriptor, _ cancellation: Cancellation
+        _ state: SharedDescriptor, _ size: ByteCount, room: ByteCount, devices: SharedDescriptor,
+        _ cancellation: Cancellation
     ) throws -> SharedDescriptor? {
-        if let left = try MemoryLeft.bytes(), left < size.costWithTemplate { return nil }
+        if let left = try MemoryLeft.bytes(), left < ByteCount(size.bytes - room.bytes).costWithTemplate { return nil }
         let name = "covey-template"
         let memory = SharedDescriptor(
             FileDescriptor(owning: try check("memfd_create", name) { covey_guest_memory(name, size.bytes) }))

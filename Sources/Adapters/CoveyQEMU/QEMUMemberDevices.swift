@@ -1,9 +1,13 @@
-internal import CoveyModel
+package import CoveyModel
 internal import CoveySystem
 package import CoveyVMM
 
 extension QEMUDriver: KernelSharingVMMDriver {
     package func share(_ handle: MachineHandle) async throws -> any SharedVMM { try await connect(handle) }
+
+    package func memoryLimit(for used: ByteCount, of guest: GuestSize) -> ByteCount {
+        Self.memoryLimit(for: used, of: guest)
+    }
 }
 
 extension QEMUMachine: SharedVMM {
@@ -41,8 +45,9 @@ struct QEMUMemberDevices: MemberDevices {
         switch device {
         case .disk(let disk, _):
             try await addNodes(of: disk, at: place)
+            let top = disk.hasBarrier ? try await addBarrier(over: disk, at: place) : name
             options = .fields([
-                "driver": "virtio-blk-pci-non-transitional", "drive": name, "serial": disk.serial, "num-queues": 1,
+                "driver": "virtio-blk-pci-non-transitional", "drive": top, "serial": disk.serial, "num-queues": 1,
             ])
         case .interface(let interface):
             try await pass(as: name) { try Tap.open(interface.tap) }
@@ -93,6 +98,12 @@ struct QEMUMemberDevices: MemberDevices {
         try await removeSocket(name)
     }
 
+    func makeWritable(_ disk: DiskPlan) async throws {
+        for present in try await client.disks([disk.serial]) where !present.isWritable {
+            try await WriteBarrier(disk: present.node).remove(from: machine, path: disk.path)
+        }
+    }
+
     func closeOwnDisk(serial: String) async throws {
         if let disk = try await client.disks().first(where: { $0.serial == serial }) {
             let empty = Self.closedNode + disk.node
@@ -141,6 +152,18 @@ struct QEMUMemberDevices: MemberDevices {
             }
             below = node
         }
+    }
+
+    /// Returns the node for the device.
+    private func addBarrier(over disk: DiskPlan, at place: BridgePlace) async throws -> String {
+        let barrier = WriteBarrier(disk: Self.name(place))
+        let set = Self.sets(place).upperBound - 1
+        let file = try await machine.pool.run { SharedDescriptor(try WriteBarrier.makeFile(over: disk.path)) }
+        try await client.execute("add-fd", .fields(["fdset-id": set]), passing: file)
+        for options in barrier.nodes(inSet: set) {
+            try await client.execute("blockdev-add", .object(options.mapValues(JSONValue.string)))
+        }
+        return barrier.node
     }
 
     /// Removes a disk's nodes and descriptors. A node is refused until those above it, and its device, are gone.

@@ -20,25 +20,33 @@ struct Qcow2Capture: DiskCapture {
 
     private var tableEntries: Int64 { (size + Self.span - 1) / Self.span }
 
+    /// The size of its file while it is empty.
+    var emptySize: Int64 { (3 + (tableEntries * 8 + Self.cluster - 1) / Self.cluster) * Self.cluster }
+
     /// Creates it empty, without a backing file. Blocks.
     ///
     /// - Parameter hasDataFile: Whether its data goes to another file, so that it cannot be read here.
     func create(hasDataFile: Bool = false) throws -> SharedDescriptor {
+        try removeFile(path)
+        let file = try openFile(path, [.readWrite, .create, .exclusive])
+        try check("ftruncate", path) { ftruncate(file.raw, off_t(emptySize)) }
+        try format(file.raw, hasDataFile: hasDataFile)
+        return SharedDescriptor(file)
+    }
+
+    /// Writes an empty image into a file of ``emptySize`` zeros. Blocks.
+    func format(_ file: Int32, hasDataFile: Bool = false) throws {
         func bytes(_ value: some FixedWidthInteger) -> [UInt8] { withUnsafeBytes(of: value.bigEndian) { Array($0) } }
-        let clusters = 3 + (tableEntries * 8 + Self.cluster - 1) / Self.cluster
+        let clusters = emptySize / Self.cluster
         let header = [
             bytes(UInt32(0x5146_49FB)), bytes(UInt32(3)), [UInt8](repeating: 0, count: 12), bytes(UInt32(16)),
             bytes(size), bytes(UInt32(0)), bytes(UInt32(tableEntries)), bytes(Self.tableOffset), bytes(Self.cluster),
             bytes(UInt32(1)), [UInt8](repeating: 0, count: 12), bytes(UInt64(hasDataFile ? 1 << 2 : 0)),
             [UInt8](repeating: 0, count: 16), bytes(UInt32(4)), bytes(UInt32(104)),
         ]
-        try removeFile(path)
-        let file = try openFile(path, [.readWrite, .create, .exclusive])
-        try check("ftruncate", path) { ftruncate(file.raw, off_t(clusters * Self.cluster)) }
-        try SparseFile.write(Array(header.joined()), to: file.raw, at: 0)
-        try SparseFile.write(bytes(2 * Self.cluster), to: file.raw, at: Self.cluster)
-        try SparseFile.write((0..<clusters).flatMap { _ in bytes(UInt16(1)) }, to: file.raw, at: 2 * Self.cluster)
-        return SharedDescriptor(file)
+        try SparseFile.write(Array(header.joined()), to: file, at: 0)
+        try SparseFile.write(bytes(2 * Self.cluster), to: file, at: Self.cluster)
+        try SparseFile.write((0..<clusters).flatMap { _ in bytes(UInt16(1)) }, to: file, at: 2 * Self.cluster)
     }
 
     func read(

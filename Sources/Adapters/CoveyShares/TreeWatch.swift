@@ -3,7 +3,7 @@ internal import CoveyModel
 internal import CoveySystem
 internal import Glibc
 
-/// Follows the host's changes to a directory tree or a file, and leaves out those of guests. It belongs to one thread.
+/// Follows the changes to a directory tree or a file, and leaves out those of one guest. It belongs to one thread.
 ///
 /// It uses fanotify, because inotify does not say who has made a change. Source: fanotify(7).
 final class TreeWatch {
@@ -17,6 +17,7 @@ final class TreeWatch {
     private static let onDirectory: UInt64 = 0x4000_0000
 
     private let group: FileDescriptor
+    private let servers: Set<String>
     private var root = ""
     private var device: dev_t = 0
     /// The name of the one file that is watched in ``root``; nil for a tree.
@@ -28,7 +29,11 @@ final class TreeWatch {
     /// When the last batch began, in seconds since 1970.
     private var lastBatch = time(nil)
 
-    init() throws { group = FileDescriptor(owning: try check("fanotify_init") { covey_watch_open() }) }
+    /// - Parameter servers: The supervisor's names of that guest's virtiofsd processes, which also name their cgroups.
+    init(except servers: Set<String>) throws {
+        group = FileDescriptor(owning: try check("fanotify_init") { covey_watch_open() })
+        self.servers = servers
+    }
 
     /// Blocks until `end` is readable. The first batch is empty, and says that the watch has begun.
     func run(on path: String, until end: Int32, report: (Set<String>) -> Void) throws {
@@ -79,10 +84,15 @@ final class TreeWatch {
                 let directory = directories[Array(record.prefix(16 + Int(handle)))]
             else { continue }
             let name = String(decoding: record.dropFirst(16 + Int(handle)).prefix { $0 != 0 }, as: UTF8.self)
-            let isGuest = guests[pid] ?? ((try? readText("/proc/\(pid)/comm")) == "virtiofsd\n")
+            let isGuest = guests[pid] ?? isServer(pid)
             guests[pid] = isGuest
             note(mask, name, in: directory, byGuest: isGuest)
         }
+    }
+
+    private func isServer(_ pid: Int32) -> Bool {
+        let groups = ((try? readText("/proc/\(pid)/cgroup")) ?? "").split(separator: "\n")
+        return groups.contains { $0.split(separator: "/").last.map { servers.contains(String($0)) } == true }
     }
 
     private func note(_ mask: UInt64, _ name: String, in directory: String, byGuest: Bool) {

@@ -26,7 +26,7 @@ extension Virtiofsd {
     }
 
     package func watch(
-        _ folder: SharedFolder, report: @escaping @Sendable ([String]) async throws -> Void
+        _ folder: SharedFolder, except servers: Set<String>, report: @escaping @Sendable ([String]) async throws -> Void
     ) async throws {
         let (signals, sink) = AsyncThrowingStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         let changed = Guarded(Set<String>())
@@ -37,7 +37,7 @@ extension Virtiofsd {
         startThread(named: "covey-watch") {
             do {
                 // Only root's group says which process has made a change.
-                let tree = try TreeWatch()
+                let tree = try TreeWatch(except: servers)
                 try Self.act(as: folder)
                 try tree.run(on: folder.hostPath, until: end.raw) { paths in
                     changed.use { $0.formUnion(paths.prefix(max(TreeWatch.mostPending - $0.count, 0))) }

@@ -22,6 +22,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "covey_intercept.h"
+
 #define STACK_BYTES 65536
 
 static char *first_argument;
@@ -60,6 +62,19 @@ static void lower_descriptor_limit(rlim_t soft) {
     setrlimit(RLIMIT_NOFILE, &limit);
 }
 
+static int enter_namespaces(const struct covey_program *program) {
+    const unsigned long flags = MS_NOSUID | MS_NODEV | MS_NOEXEC;
+    if (program->cgroup >= 0 && write(program->cgroup, "0", 1) != 1) return -1;
+    if (program->namespace_pidfd >= 0) {
+        return setns(program->namespace_pidfd, CLONE_NEWNS | (program->sees_own_cgroup ? CLONE_NEWCGROUP : 0));
+    }
+    if (!program->creates_namespace) return 0;
+    if (mount("proc", "/proc", "proc", flags, NULL) != 0) return -1;
+    if (!program->sees_own_cgroup) return 0;
+    if (unshare(CLONE_NEWCGROUP) != 0 || umount2("/sys/fs/cgroup", MNT_DETACH) != 0) return -1;
+    return mount("cgroup2", "/sys/fs/cgroup", "cgroup2", flags, NULL);
+}
+
 // Runs in the caller's memory until the exec: raw system calls where glibc would signal other threads.
 static int child(void *argument) {
     struct covey_program *program = argument;
@@ -68,10 +83,9 @@ static int child(void *argument) {
     setsid();
     umask(022);
     lower_descriptor_limit(65536);
-    if (program->namespace_pidfd >= 0 && setns(program->namespace_pidfd, CLONE_NEWNS) != 0) fail(program, errno);
-    if (program->creates_namespace && mount("proc", "/proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, NULL) != 0) {
-        fail(program, errno);
-    }
+    if (enter_namespaces(program) != 0) fail(program, errno);
+    // On a kernel without seccomp, the program only misses the host's changes.
+    if (program->watch_channel >= 0) covey_intercept_watches(program->watch_channel);
     if (program->resets_oom_score) {
         int score = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
         if (score >= 0) {

@@ -236,20 +236,6 @@ static int filter_calls(void) {
     return 0;
 }
 
-// A guest raises an inotify event by setting a file's time to the one that it has. In a read-only folder that succeeds
-// without effect.
-static int ignore_times(void) {
-    struct sock_filter code[] = {
-        FILTERED(nr),
-        ON_CALL(SYS_utimensat, 1),
-        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
-        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO),
-    };
-    struct sock_fprog program = {sizeof code / sizeof *code, code};
-    CALL(SYS_seccomp, SECCOMP_SET_MODE_FILTER, 0, &program);
-    return 0;
-}
-
 #define STAGE(name, call)                            \
     do {                                             \
         child->stage = COVEY_STAGE_##name;           \
@@ -295,7 +281,6 @@ static int enter(void *argument) {
     STAGE(SESSION, reset_signals());
     if (request->flags & COVEY_SPAWN_CONFINE) STAGE(PRIVILEGES, drop_privileges(request));
     if (request->flags & COVEY_SPAWN_SERVE) STAGE(PRIVILEGES, filter_calls());
-    if (request->folder_is_read_only) STAGE(PRIVILEGES, ignore_times());
     if (is_jailed && request->tap_channel >= 0) STAGE(TAPS, covey_delegate_taps(request->tap_channel));
     STAGE(EXEC, execute(request));
 fail:

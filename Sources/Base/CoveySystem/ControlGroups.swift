@@ -149,6 +149,24 @@ package struct ControlGroups: Sendable {
         return refused
     }
 
+    /// Changes a group's memory limit. Returns false instead if the kernel would have to kill a process for it.
+    package func limitMemory(of name: String, to limit: ByteCount) throws(SystemError) -> Bool {
+        guard let hierarchy = hierarchies.first(where: { $0.controllers.contains(.memory) }) else { return true }
+        let group = "\(hierarchy.folder)/\(name)"
+        var held = ByteCount.mebibytes(64).bytes
+        for line in try readText("\(group)/memory.stat").split(separator: "\n") {
+            let words = line.split(separator: " ")
+            // Version 1 calls anonymous memory rss. The page cache of files can be reclaimed.
+            if words.count == 2, ["anon", "rss", "shmem"].contains(words[0]) { held += Int64(words[1]) ?? 0 }
+        }
+        for (_, file, value) in ControlGroupLimits(memory: limit).settings(version: hierarchy.version) {
+            let present = Int64(try readText("\(group)/\(file)").prefix { $0 != "\n" }) ?? .max
+            guard limit.bytes >= min(held, present) else { return false }
+            try writeControl("\(group)/\(file)", value)
+        }
+        return true
+    }
+
     /// Opens what a process joins a group by.
     package func openMembership(_ name: String) throws(SystemError) -> [Int32] {
         var opened: [Int32] = []

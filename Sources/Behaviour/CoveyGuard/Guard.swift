@@ -175,6 +175,7 @@ package final class Guard {
         case .limitations: reply(.limitations(groups.limitations + refusedLimits.sorted()))
         case .replace(let path): replace(by: path, reply)
         case .fence(let change, let watchdog): reply(answer { try changeFence(change, watchdog) })
+        case .limitMemory(let name, let limit): reply(answer { try limitMemory(of: name, to: limit) })
         case .shutdown: reply(answer { try shutDown() })
         }
     }
@@ -202,6 +203,14 @@ package final class Guard {
         guard table[name] != nil else { throw CoveyError.notFound("process", name) }
         do throws(SystemError) { try live[name]?.descriptor.send(signal) } catch {
             guard error.isErrno(ESRCH) else { throw error }
+        }
+        return .done
+    }
+
+    private func limitMemory(of name: String, to limit: ByteCount) throws -> GuardResponse {
+        guard table[name] != nil else { throw CoveyError.notFound("process", name) }
+        guard try groups.limitMemory(of: name, to: limit) else {
+            throw CoveyError(.conflict, "process \(name) holds more than \(limit)")
         }
         return .done
     }

@@ -76,7 +76,7 @@ package enum Agent {
     private static let abilities: GuestAbilities = [
         .exec, .terminal, .clock, .shutdown, .imageInit, .mounts, .shares, .network, .figures,
         .certificates, .readiness, .copy, .dial, .shell, .growth, .identity, .files, .health, .hold,
-        .plugging, .fork, .runtime, .warmUp, .flush, .containers, .sandboxes, .sharedKernels, .secrets,
+        .plugging, .fork, .runtime, .warmUp, .flush, .containers, .sandboxes, .sharedKernels, .secrets, .room,
     ]
 
     private static func serve(

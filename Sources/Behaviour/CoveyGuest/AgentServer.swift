@@ -212,7 +212,7 @@ package final class AgentServer {
             if case .goOn(let news)? = request, let copy = news.copy { return try goOn(news, as: copy, number) }
             if case .flush? = request { return duties.flush(then: later(number)) }
             if case .refreshShare(let tag, let paths)? = request {
-                return try ShareEvents.raise(for: paths, of: tag, on: loop, then: later(number))
+                return try ShareEvents.raise(for: paths, of: tag, in: defaults.watches, on: loop, then: later(number))
             }
             try carryOut(request, &reply)
         } catch {
@@ -249,6 +249,10 @@ package final class AgentServer {
             duties.letGo(sharesMemory: news.sharesMemory)
             note(held: false)
         case .ping, .flush, .refreshShare: break
+        case .returnMemory(let amount):
+            do throws(SystemError) {
+                try BackgroundWork.start(on: loop, { FreeMemory.reportAgain(amount) }, then: {})
+            } catch { throw error.coveyError }
         case .copyShare(let copy): try ShareMounts.store(copy)
         case .setSecrets(let secrets):
             guard hello.configured else { throw CoveyError(.conflict, "the VM is not configured") }
@@ -256,7 +260,7 @@ package final class AgentServer {
             defaults.set(secrets)
             try duties.setSecrets(secrets)
         case .shareKernel(let member):
-            guard hello.configured, !hello.held, goingDown == nil, getpid() == 1 else {
+            guard hello.configured, !hello.held || MemberGroup.workload != nil, goingDown == nil, getpid() == 1 else {
                 throw CoveyError(.conflict, "the VM cannot share its kernel now")
             }
             do throws(SystemError) { try Keeper.start(for: member) } catch { throw error.coveyError }
@@ -341,6 +345,7 @@ package final class AgentServer {
         if let problem = hello.problem { throw problem }
         if hello.configured { return .already }
         defaults = ProgramDefaults(configuration, resetsOOMScore: try duties.configure(configuration))
+        if defaults.main != nil || Membership.current != nil { defaults.watches = WatchService(configuration.mounts) }
         watchMemory(configuration.memory)
         hello.configured = true
         hello.hostname = configuration.hostname

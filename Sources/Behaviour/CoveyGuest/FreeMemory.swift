@@ -25,6 +25,19 @@ enum FreeMemory {
         }
     }
 
+    /// Has free pages reported once more, by using and freeing them in a process that the kernel would kill first.
+    static func reportAgain(_ amount: ByteCount) {
+        let size = Int(amount.bytes)
+        attempt { () throws(SystemError) in
+            try writeSetting("/proc/self/oom_score_adj", "1000")
+            try MemberGroup.root.enter()
+            guard let memory = mmap(nil, size, PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0), memory != MAP_FAILED
+            else { throw SystemError("mmap") }
+            madvise(memory, size, MADV_HUGEPAGE)
+            try check("mlock") { mlock(memory, size) }
+        }
+    }
+
     /// Loads the driver, which takes the device by itself; udev has done so in images that have it.
     private static func loadDriver() {
         let request = GuestExecRequest(

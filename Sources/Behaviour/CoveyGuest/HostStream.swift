@@ -83,7 +83,7 @@ final class HostStream {
 
     private func start(_ program: Program, _ defaults: ProgramDefaults) {
         do throws(LaunchFailure) {
-            let plain = ProgramDefaults(resetsOOMScore: defaults.resetsOOMScore)
+            let plain = ProgramDefaults(resetsOOMScore: defaults.resetsOOMScore, watches: defaults.watches)
             let launched = try launch(GuestExecRequest(id: "copy", program: program), plain)
             (pid, pidfd, input) = (launched.pid, launched.pidfd, launched.input)
             sources[.standardOutput] = Source(descriptor: launched.output)

@@ -87,6 +87,8 @@ package struct GuardFacts: Hashable, Sendable {
     package var replacements: UInt32
     /// Whether it starts processes in jails. A guard that does not may have the same version number.
     package var hasJails = true
+    /// The same for ``GuardRequest/limitMemory(name:_:)``.
+    package var changesLimits = true
 
     /// Makes facts.
     package init(protocolVersion: UInt16, programVersion: String, instance: String, pid: Int32, replacements: UInt32) {

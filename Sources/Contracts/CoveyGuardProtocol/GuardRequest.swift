@@ -26,6 +26,8 @@ package enum GuardRequest: Hashable, Sendable {
     case shutdown
     /// Change the fence deadline, or what it applies to. Each such request also sets the watchdog, or removes it.
     case fence(FenceChange, watchdog: FenceWatchdog? = nil)
+    /// Change a process's memory limit. It fails with ``ErrorCode/conflict`` while the process holds more.
+    case limitMemory(name: String, ByteCount)
 }
 
 extension GuardRequest {
@@ -39,6 +41,7 @@ extension GuardRequest {
         case watchedFence
         /// A spawn in a jail, which an older guard must refuse too.
         case jail
+        case limitMemory
     }
 
     /// The packet.
@@ -57,6 +60,9 @@ extension GuardRequest {
         case .fence(let change, let watchdog):
             change.write(to: &writer)
             watchdog?.write(to: &writer)
+        case .limitMemory(let name, let limit):
+            writer.put(1, name)
+            writer.put(2, limit.bytes)
         case .limitations, .shutdown: break
         }
         return writer.bytes
@@ -87,6 +93,8 @@ extension GuardRequest {
         case .limitations: self = .limitations
         case .replace: self = .replace(path: try name())
         case .shutdown: self = .shutdown
+        case .limitMemory:
+            self = .limitMemory(name: try name(), ByteCount(try fields.required(try fields.integer(2), "a limit")))
         case .fence, .watchedFence:
             self = .fence(try FenceChange(from: fields), watchdog: try FenceWatchdog(from: fields))
         }
@@ -105,6 +113,7 @@ extension GuardRequest {
         case .limitations: .limitations
         case .replace: .replace
         case .shutdown: .shutdown
+        case .limitMemory: .limitMemory
         case .fence(_, let watchdog): watchdog == nil ? .fence : .watchedFence
         }
     }

@@ -33,6 +33,7 @@ extension GuardResponse {
             writer.put(4, facts.pid)
             writer.put(5, facts.replacements)
             writer.put(6, UInt8(facts.hasJails ? 1 : 0))
+            writer.put(7, UInt8(facts.changesLimits ? 1 : 0))
         case .process(let process): writer.put(1) { process.write(to: &$0) }
         case .processes(let processes, let more):
             for process in processes { writer.put(1) { process.write(to: &$0) } }
@@ -55,6 +56,7 @@ extension GuardResponse {
                 programVersion: try fields.text(2) ?? "", instance: try fields.text(3) ?? "",
                 pid: try fields.integer(4) ?? 0, replacements: try fields.integer(5) ?? 0)
             facts.hasJails = try fields.integer(6, UInt8.self) == 1
+            facts.changesLimits = try fields.integer(7, UInt8.self) == 1
             return (id, .hello(facts))
         case .process:
             return (id, .process(try GuardedProcess(from: try fields.required(try fields.fields(1), "a process"))))

@@ -62,6 +62,9 @@ package struct GuestAbilities: OptionSet, Hashable, Sendable {
     package static let sharedKernels = GuestAbilities(rawValue: 1 << 50)
     /// Takes ``GuestSecrets``.
     package static let secrets = GuestAbilities(rawValue: 1 << 51)
+    /// Keeps a limited workload in a cgroup that can be frozen alone, mounts parts of volumes and disks behind a barrier,
+    /// mounts shares while it runs, and follows ``GuestRequest/returnMemory(_:)``.
+    package static let room = GuestAbilities(rawValue: 1 << 52)
 }
 
 /// When the stages of a guest's boot were reached, on the guest's clock since its kernel started.

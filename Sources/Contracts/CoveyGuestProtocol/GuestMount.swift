@@ -12,6 +12,8 @@ package struct GuestMount: Hashable, Sendable {
         case copy = 4
         /// `/dev/null`, which hides a file.
         case null = 5
+        /// A directory in memory, which the members of a kernel have in common while it has the disk.
+        case memory = 6
     }
 
     /// The serial of a scratch disk.
@@ -25,10 +27,14 @@ package struct GuestMount: Hashable, Sendable {
     package var content: Content
     /// Whether it is only read.
     package var readOnly: Bool
-    /// The part of a share that is mounted: empty, or a path with a leading slash.
+    /// The part of a share or a volume that is mounted: empty, or a path with a leading slash.
     package var subpath = ""
     /// Whether a volume gets the image's files whenever it is empty, and not only at its first use.
     package var seedsWhenEmpty = false
+    /// Whether the disk of a read-only mount accepts writes, so that it can be seeded or its journal replayed.
+    package var isDiskWritable = false
+    /// The options of a tmpfs, for ``Content/memory``.
+    package var options: [String] = []
 
     /// Makes a mount.
     package init(serial: String, path: String, content: Content, readOnly: Bool) {
@@ -47,6 +53,8 @@ extension GuestMount {
         out.put(4, flag: readOnly)
         if !subpath.isEmpty { out.put(5, subpath) }
         if seedsWhenEmpty { out.put(6, flag: true) }
+        if isDiskWritable { out.put(7, flag: true) }
+        for option in options { out.put(8, option) }
     }
 
     init(_ fields: FieldReader) throws(FrameFault) {
@@ -55,6 +63,8 @@ extension GuestMount {
             content: try fields.value(3, Content.self), readOnly: try fields.flag(4))
         subpath = fields.text(5) ?? ""
         seedsWhenEmpty = try fields.flag(6)
+        isDiskWritable = try fields.flag(7)
+        options = fields.texts(8)
     }
 }
 

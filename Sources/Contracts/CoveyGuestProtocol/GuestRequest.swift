@@ -54,6 +54,8 @@ package enum GuestRequest: Hashable, Sendable {
     case refreshShare(tag: String, paths: [String])
     /// Replace all secrets; only for agents with ``GuestAbilities/secrets``.
     case setSecrets(GuestSecrets)
+    /// Report this much free memory to the host again, which has touched it; only for agents with ``GuestAbilities/room``.
+    case returnMemory(ByteCount)
 }
 
 /// What a guest is told before its programs go on: time has passed, or somebody else has its memory too.

@@ -157,7 +157,7 @@ package struct HostSideSession {
         case .attach(_, let attachment), .stream(_, let attachment): pending[number] = .some(attachment)
         case .configure, .execs, .acknowledge, .signal, .resize, .shutdown, .setClock, .ping, .setNetwork,
             .listeningPorts, .usage, .growDisk, .setHealth, .hold, .goOn, .mountDisk, .releaseDisk, .flush,
-            .shareKernel, .copyShare, .refreshShare, .setSecrets:
+            .shareKernel, .copyShare, .refreshShare, .setSecrets, .returnMemory:
             pending[number] = .some(nil)
         }
         return (number, MessageAssembler.frames(session: session, channel: 0, type: .request, message))

@@ -41,6 +41,7 @@ extension GuestRequest {
         case .shareKernel(let member): out.put(90) { member.encode(&$0) }
         case .copyShare(let copy): out.put(90) { copy.encode(&$0) }
         case .setSecrets(let secrets): out.put(90) { secrets.encode(&$0) }
+        case .returnMemory(let amount): out.put(90, signed: amount.bytes)
         case .refreshShare(let tag, let paths):
             out.put(91, tag)
             for path in paths { out.put(92, path) }
@@ -87,6 +88,7 @@ extension GuestRequest {
         case .copyShare: 91
         case .refreshShare: 92
         case .setSecrets: 93
+        case .returnMemory: 94
         }
     }
 
@@ -137,6 +139,7 @@ extension GuestRequest {
         case 91: return .copyShare(try GuestShareCopy(fields.requiredMessage(90)))
         case 92: return .refreshShare(tag: try fields.required(91), paths: fields.texts(92))
         case 93: return .setSecrets(try GuestSecrets(fields.requiredMessage(90)))
+        case 94: return .returnMemory(ByteCount(try fields.signed(90) ?? 0))
         case 70: return .hold
         case 71:
             var news = GuestGoingOn(

@@ -11,6 +11,8 @@ package struct StoredVolume: Hashable, Codable, Sendable {
     /// Whether it holds an ext4 that a machine left without unmounting it: its journal has to be played back by
     /// somebody who may write.
     package var needsRecovery: Bool
+    /// Whether it holds an ext4 that was never mounted for writing.
+    package var isUnused = false
 
     /// Makes a stored volume.
     package init(path: String, size: ByteCount, allocated: ByteCount, needsRecovery: Bool = false) {

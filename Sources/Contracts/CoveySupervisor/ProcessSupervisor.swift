@@ -176,6 +176,9 @@ package protocol ProcessSupervisor: Sendable {
     /// Forgets a process that has ended and removes its control group. Idempotent.
     func forget(_ name: String) async throws
 
+    /// Changes a process's memory limit. Errors: ``ErrorCode/conflict`` while it holds more than that.
+    func limitMemory(of name: String, to limit: ByteCount) async throws
+
     /// What could not be limited on this host, a sentence each.
     func limitations() async throws -> [String]
 }

@@ -55,9 +55,13 @@ package protocol FolderServer: Sendable {
     /// - Parameter limit: The size in bytes up to which a file is read; nil reads none.
     func inspect(_ folder: SharedFolder, reading limit: Int?) async -> ShareSource?
 
-    /// Reports what the host changes in a share, in batches, until it is cancelled. Each path is empty for the share itself,
+    /// Reports the changes in a share, in batches, until it is cancelled. Each path is empty for the share itself,
     /// or starts with a slash. The first batch is empty. Errors: ``ErrorCode/unsupported``, and those of `report`.
-    func watch(_ folder: SharedFolder, report: @escaping @Sendable ([String]) async throws -> Void) async throws
+    ///
+    /// - Parameter servers: The processes whose changes are left out, because the guest has made them itself.
+    func watch(
+        _ folder: SharedFolder, except servers: Set<String>, report: @escaping @Sendable ([String]) async throws -> Void
+    ) async throws
 }
 
 /// A directory or file of the host.

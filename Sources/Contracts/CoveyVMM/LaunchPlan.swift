@@ -22,6 +22,9 @@ package struct DiskPlan: Hashable, Sendable {
     /// The place, of ``LaunchPlan/slots``, that it is plugged into, so that it can be unplugged while the machine runs;
     /// nil is none of them.
     package var slot: Int?
+    /// Whether the guest sees a read-only disk as a writable one whose writes fail, so that
+    /// ``MemberDevices/makeWritable(_:)`` can change that under a mounted file system. Not for a disk in a slot.
+    package var hasBarrier = false
 
     /// Makes a disk of a plan.
     package init(
@@ -98,6 +101,8 @@ package struct LaunchPlan: Hashable, Sendable {
     package var acceptsMembers = false
     /// Whether such a VM is likely, and may bring shares. Their servers cannot map a template's memory.
     package var expectsMembers = false
+    /// The part of ``memory`` that is for VMs that may join. The host provides it only when they do.
+    package var room = ByteCount(0)
 
     /// Makes a plan.
     package init(
@@ -131,6 +136,9 @@ package struct LaunchPlan: Hashable, Sendable {
         self.state = state
         self.slots = slots
     }
+
+    /// What the guest may use at first.
+    package var ownMemory: ByteCount { ByteCount(memory.bytes - room.bytes) }
 
     /// The guard's name for the VMM's process: unique per instance, machine and run.
     package var processName: String { "vm-\(machine)-\(runGeneration)" }

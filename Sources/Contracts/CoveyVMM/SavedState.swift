@@ -76,10 +76,12 @@ package protocol SharingVMMDriver: VMMDriver {
     /// Makes a template of what ``SavingVMM/save(to:within:)`` has written, and writes its devices to another file: a VMM
     /// goes on from the two as from those of ``TemplateVMM/becomeTemplate(devices:within:)``.
     ///
-    /// - Parameter memory: How much the VMM had.
+    /// - Parameters:
+    ///   - memory: How much the VMM had.
+    ///   - room: As ``LaunchPlan/room``.
     /// - Returns: Nil if the file is not understood or the host is short of memory. A VMM can still restore it privately.
     func makeTemplate(
-        of state: SharedDescriptor, memory: ByteCount, devices: SharedDescriptor
+        of state: SharedDescriptor, memory: ByteCount, room: ByteCount, devices: SharedDescriptor
     ) async throws -> SharedDescriptor?
 }
 

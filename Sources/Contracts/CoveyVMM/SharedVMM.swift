@@ -5,6 +5,26 @@ package protocol KernelSharingVMMDriver: VMMDriver {
     /// Opens a second connection to a VMM. The handle's control socket is a link to ``LaunchPlan/sharingSocket(in:)``.
     /// Errors: as ``VMMDriver/adopt(_:)``.
     func share(_ handle: MachineHandle) async throws -> any SharedVMM
+
+    /// What the host lets a VMM hold whose guest may use a part of its memory.
+    func memoryLimit(for used: ByteCount, of guest: GuestSize) -> ByteCount
+}
+
+/// What the memory of a VMM depends on.
+package struct GuestSize: Hashable, Codable, Sendable {
+    /// All of it, with the room.
+    package let memory: ByteCount
+    package let cpus: Int
+    package let accelerator: Accelerator
+    /// Whether it maps a template.
+    package let hasTemplate: Bool
+
+    package init(memory: ByteCount, cpus: Int, accelerator: Accelerator, hasTemplate: Bool) {
+        self.memory = memory
+        self.cpus = cpus
+        self.accelerator = accelerator
+        self.hasTemplate = hasTemplate
+    }
 }
 
 /// A device of a member of a shared kernel.
@@ -52,6 +72,10 @@ package protocol MemberDevices: Sendable {
     func addChannel(named name: String, socket: String) async throws
 
     func removeChannel(named name: String) async throws
+
+    /// Opens the disk with this plan's serial for writing, and removes its ``DiskPlan/hasBarrier``. Idempotent.
+    /// Errors: ``ErrorCode/conflict`` if it has none; ``ErrorCode/failure`` if another VMM has the file open.
+    func makeWritable(_ disk: DiskPlan) async throws
 
     /// Closes the files of a disk that the VMM has from before it was shared. Its device stays, without content.
     func closeOwnDisk(serial: String) async throws

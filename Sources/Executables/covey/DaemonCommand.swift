@@ -133,6 +133,7 @@ struct DaemonCommand: AsyncParsableCommand {
         settings.guestAuthorities = configuration.guestCA
         settings.node.proxy = configuration.guestProxy
         settings.node.kernelArguments = configuration.guestKernelArguments
+        settings.node.containerMemory = configuration.dockerMemory
         settings.node.bootTemplates = configuration.bootTemplates
         settings.node.trashTime = .seconds(configuration.trashHours * 3600)
         settings.node.trashLimit = configuration.trashLimit

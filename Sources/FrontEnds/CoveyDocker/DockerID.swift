@@ -24,7 +24,10 @@ let dockerLabel = "covey.docker"
 extension Metadata {
     var isDockers: Bool { labels[dockerLabel] != nil }
     /// The labels that a client has set.
-    var clientLabels: [String: String] { labels.filter { $0.key != dockerLabel && $0.key != Volume.anonymousLabel } }
+    var clientLabels: [String: String] {
+        let own = [dockerLabel, Volume.anonymousLabel, Volume.tmpfsLabel, Volume.binderLabel, VolumeOptions.label]
+        return labels.filter { !own.contains($0.key) }
+    }
 }
 
 extension Fields {

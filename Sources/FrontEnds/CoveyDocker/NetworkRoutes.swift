@@ -88,8 +88,9 @@ enum NetworkRoutes {
             )
         }
         var change = MachineChange()
-        change.networks = try await call.resolve(
-            others + (connects ? [NetworkAttachment(network.metadata.name, endpoint: endpoint)] : []))
+        var added = try NetworkAttachment(network.metadata.name, endpoint: endpoint)
+        added.answer(to: container.machine.spec.runtime?.hostname)
+        change.networks = try await call.resolve(others + (connects ? [added] : []))
         let changed = try await call.client.machines.change(
             container.vm, change, revision: container.machine.metadata.revision
         ).machine

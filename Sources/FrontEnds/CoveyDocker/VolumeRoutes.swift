@@ -13,42 +13,35 @@ enum VolumeRoutes {
         Route("DELETE /volumes/*", delete), Route("POST /volumes/prune", prune),
     ]
 
-    static func check(driver: Fields, name: String, options: String) throws {
-        try driver.refuse(
-            options, because: "use a bind mount for a host directory, or covey volume resize for another size")
-        if let other = try driver.text(name), other != "local" {
-            throw CoveyError(.notFound, "there is no volume driver \(other)", remedy: "use local")
-        }
-    }
-
     private static func list(_ call: Call) async throws {
         let filters = try call.filters("name", "label", "driver", "dangling")
         let dangling = try filters.flag("dangling")
-        let used =
-            dangling == nil
-            ? [] : Set(try await call.client.machines.list().flatMap(\.spec.declaredVolumes).map(\.volumeID))
+        let machines = dangling == nil ? [] : try await call.client.machines.list()
+        let used = Set(machines.flatMap(\.spec.declaredVolumes).map(\.volumeID))
+        let bound = Set(machines.compactMap(Container.init).flatMap(\.boundVolumes.values))
         let found = try await call.volumes().filter { volume in
             try filters.allows(name: volume.metadata.name)
                 && filters.allows(labels: volume.metadata.clientLabels, created: volume.metadata.createdAt)
-                && filters.allows("driver", "local") && dangling != used.contains(volume.metadata.id)
+                && filters.allows("driver", "local")
+                && dangling != (used.contains(volume.metadata.id) || bound.contains(volume.metadata.name))
         }
         try await call.reply(fields: ["Volumes": found.map(\.json), "Warnings": JSONValue.null])
     }
 
     private static func create(_ call: Call) async throws {
         let body = try await call.body()
-        try check(driver: body, name: "Driver", options: "DriverOpts")
+        let options = try VolumeOptions(body, name: "Driver", options: "DriverOpts")
         var (labels, name) = try (body.markedLabels(), body.text("Name") ?? "")
         if name.isEmpty {
             (name, labels[Volume.anonymousLabel]) = (
                 SHA256.hash(data: Array(CoveyClient.requestID().utf8)).hexadecimal, ""
             )
         }
-        try await call.reply(call.provideVolume(name, labels: labels).json, status: .created)
+        try await call.reply(call.provideVolume(name, labels: labels, options).json, status: .created)
     }
 
     private static func delete(_ call: Call) async throws {
-        do { try await call.complete(call.client.volumes.delete("\(call.volume(call.name).metadata.id)")) } catch let
+        do { try await call.delete(call.volume(call.name)) } catch let
             error as CoveyError
         {
             guard error.code == .notFound, call.flag("force") else { throw error }
@@ -64,7 +57,7 @@ enum VolumeRoutes {
         where (takesNamed || volume.isAnonymous)
             && filters.allows(labels: volume.metadata.clientLabels, created: volume.metadata.createdAt)
         {
-            if try await pruning({ try await call.complete(call.client.volumes.delete("\(volume.metadata.id)")) }) {
+            if try await pruning({ try await call.delete(volume) }) {
                 deleted.append(volume)
             }
         }
@@ -83,7 +76,7 @@ extension Volume {
         .fields([
             "Name": metadata.name, "Driver": "local", "Mountpoint": "", "Scope": "local",
             "CreatedAt": "\(metadata.createdAt)", "Labels": metadata.clientLabels.unlessEmpty,
-            "Options": JSONValue.null,
+            "Options": (try? VolumeOptions(of: self))?.given.unlessEmpty,
         ])
     }
 }
@@ -101,11 +94,24 @@ extension Call {
         return found
     }
 
+    /// The store knows the users of a volume, unless that stands for a host directory.
+    func delete(_ volume: Volume) async throws {
+        let name = volume.metadata.name
+        if volume.metadata.labels[Volume.binderLabel] != nil,
+            let user = try await containers().first(where: { $0.boundVolumes.values.contains(name) })
+        {
+            throw CoveyError(
+                .conflict, "volume \(name) is in use by \(user.name)", remedy: "remove that container first")
+        }
+        try await complete(client.volumes.delete("\(volume.metadata.id)"))
+    }
+
     /// The volume of a name, which is created if it is missing.
-    func provideVolume(_ name: String, labels: [String: String]) async throws -> Volume {
+    func provideVolume(_ name: String, labels: [String: String], _ options: VolumeOptions) async throws -> Volume {
         if let found = try await ifFound({ try await volume(name) }) { return found }
         do {
-            return try await complete(client.volumes.create(name, size: RunSteps.volumeSize, labels: labels))
+            let all = labels.merging(try options.labels(for: caller)) { $1 }
+            return try await complete(client.volumes.create(name, size: options.size, labels: all))
         } catch let error as CoveyError where error.code == .conflict {
             return try await volume(name)
         }

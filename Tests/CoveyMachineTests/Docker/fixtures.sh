@@ -23,6 +23,10 @@ rm -f python-pip/usr/lib/python3*/EXTERNALLY-MANAGED
 venv/bin/pip -q install --target python-pip/usr/lib/python3/dist-packages pip
 venv/bin/pip -q download --dest python-pip/wheels --only-binary :all: --python-version 3.11 psycopg2-binary
 printf '#!/bin/sh\nPIP_NO_INDEX=1 PIP_FIND_LINKS=/wheels exec python3 -m pip "$@"\n' | install /dev/stdin python-pip/usr/bin/pip
+# Werkzeug 3.1's patterns match nothing in watchdog 7.
+cp -al python python-web
+venv/bin/pip -q install --target python-web/usr/lib/python3/dist-packages --only-binary :all: --python-version 3.11 \
+    flask 'watchdog<7' uvicorn watchfiles
 # Later releases come without their tests.
 venv/bin/pip -q download --no-deps --no-binary docker docker==7.0.0
 mkdir docker-py

@@ -94,18 +94,6 @@ class Sharing(Case):
         run("covey fork a")
         self.assertEqual(run("docker run --rm -v data:/d busybox cat /d/common"), sh("a-1", "cat /d/common"))
 
-    def test_joining_two_vms_is_refused_and_the_remedy_works(self):
-        start("a", "-v one:/d")
-        start("b", "-v two:/d")
-        self.assertIn("two VMs", run("docker run --rm -v one:/1 -v two:/2 busybox true", code=125))
-        run("docker create --name both -v one:/1 -v two:/2 busybox cat /1/name /2/name")
-        for name in "ab":
-            sh(name, "hostname >/d/name")
-        self.assertIn("stop b", run("docker start both", code=1))
-        run("docker stop b")
-        run("docker start b")
-        self.assertEqual(run("docker start -a both"), "a\nb")
-
     def test_a_vm_of_its_own_on_the_same_directory_gets_a_warning(self):
         start("a", f"-v {self.directory}:/d")
         output = run("sh -c", f"covey run -d --name own --share {self.directory}:/d busybox:latest sleep 900 2>&1")

@@ -84,8 +84,8 @@ def kill_daemon(*wrapper):
 
 def add_images(*names):
     for name in set(names) - set(run("covey images -q").split()):
-        if name == "python":
-            run(f"covey image register python {os.environ['FIXTURES']}/python --init none")
+        if name.startswith("python"):
+            run(f"covey image register {name} {os.environ['FIXTURES']}/{name} --init none")
         else:
             run(f"covey image pull --plain-http {REGISTRY}/{name} --name {name}")
 

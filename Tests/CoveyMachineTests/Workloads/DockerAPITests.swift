@@ -1,5 +1,6 @@
 import CoveyModel
 import CoveySystem
+import Glibc
 import Testing
 
 @Suite("Docker's clients", .tags(.machine))
@@ -24,6 +25,15 @@ struct LongDockerAPITests {
 
     @Test("a project with shared volumes, a sidecar and a Unix socket goes through Compose's daily commands")
     func sharedProject() async throws { try await DockerClients.run("shared_project") }
+
+    @Test("a container joins at any time, and gets its memory and its mounts")
+    func joining() async throws { try await DockerClients.run("joining") }
+
+    @Test("watchers see every change in a bind mount, and the host's files are only read")
+    func watching() async throws { try await DockerClients.run("watching") }
+
+    @Test("generated sequences of commands give the same results on Covey and on dockerd")
+    func differential() async throws { try await DockerClients.run("differential") }
 
     @Test("bind mounts behave like local directories")
     func mounts() async throws { try await DockerClients.run("mounts") }
@@ -94,7 +104,11 @@ enum DockerClients {
                 ]
                 let python = isLong ? "\(fixtures)/venv/bin/python" : "python3"
                 let profile = Programs.profileVariable.map { [$0] } ?? []
-                let words = environment + profile + network.enterHost + [python, "-m", "unittest", "-v", module]
+                let choices = ["COVEY_SEED", "COVEY_SEQUENCES"].compactMap { (name: String) in
+                    getenv(name).map { "\(name)=\(String(cString: $0))" }
+                }
+                let words =
+                    environment + choices + profile + network.enterHost + [python, "-m", "unittest", "-v", module]
                 try await untilFirst {
                     let outcome = try await runProgram("env", words, limit: .seconds(1750))
                     print(outcome.text)

@@ -13,6 +13,8 @@ struct Ext4Superblock: Equatable {
     let size: ByteCount
     /// Whether its journal holds changes that are not in the file system yet.
     let needsRecovery: Bool
+    /// Whether it was never mounted for writing.
+    let isUnused: Bool
 
     private static let offset = 1024
     private static let magic: UInt16 = 0xEF53
@@ -39,6 +41,7 @@ struct Ext4Superblock: Equatable {
         guard features & Ext4Superblock.journalDeviceFeature == 0 else {
             throw CoveyError(.unsupported, "\(subject) is the journal of another file system")
         }
+        isUnused = bytes.number(UInt32.self, at: start + 0x2C) == 0
         let isWide = features & Ext4Superblock.wideFeature != 0
         let blocks = UInt64(low) | (isWide ? UInt64(high) << 32 : 0)
         let (size, overflow) = blocks.multipliedReportingOverflow(by: UInt64(1024) << UInt64(log))
@@ -47,16 +50,11 @@ struct Ext4Superblock: Equatable {
         needsRecovery = features & Ext4Superblock.recoveryFeature != 0
     }
 
-    /// Whether a file holds an ext4 whose journal has to be played back; a damaged one is for its user to repair.
-    static func needsRecovery(_ file: Int32, _ path: String) throws(SystemError) -> Bool {
+    /// Nil if a file holds no ext4, or a damaged one, which is for its user to repair.
+    static func read(_ file: Int32, _ path: String) throws(SystemError) -> Ext4Superblock? {
         var head = [UInt8](repeating: 0, count: needed)
         let got = try check("pread", path) { pread(file, &head, head.count, 0) }
-        guard got == head.count else { return false }
-        return head.withUnsafeBytes { bytes in
-            guard recognises(bytes) else { return false }
-            do throws(CoveyError) { return try Ext4Superblock(bytes, subject: path).needsRecovery } catch {
-                return false
-            }
-        }
+        guard got == head.count else { return nil }
+        return head.withUnsafeBytes { try? Ext4Superblock($0, subject: path) }
     }
 }

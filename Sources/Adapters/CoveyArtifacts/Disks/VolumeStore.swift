@@ -189,9 +189,12 @@ package struct VolumeStore: VolumeLibrary, VolumeRemover {
         let path = "\(place(id))/\(VolumeStore.file)"
         let file = try openFile(path, [.readOnly, .noFollow])
         let facts = try FileFacts(descriptor: file.raw, path)
-        return StoredVolume(
+        let superblock = try Ext4Superblock.read(file.raw, path)
+        var stored = StoredVolume(
             path: path, size: ByteCount(facts.size), allocated: ByteCount(facts.allocated),
-            needsRecovery: try Ext4Superblock.needsRecovery(file.raw, path))
+            needsRecovery: superblock?.needsRecovery == true)
+        stored.isUnused = superblock?.isUnused == true
+        return stored
     }
 
     private static func makeSparse(_ path: String, _ size: ByteCount) throws {

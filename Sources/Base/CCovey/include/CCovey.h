@@ -8,6 +8,7 @@
 #include "covey_disks.h"
 #include "covey_kvm.h"
 #include "covey_guest.h"
+#include "covey_intercept.h"
 #include "covey_jail.h"
 #include "covey_memory.h"
 #include "covey_namespaces.h"

@@ -28,6 +28,9 @@ struct covey_program {
     size_t limit_count;
     int creates_namespace; // whether it is PID 1 of a new PID namespace, with a /proc of its own
     int namespace_pidfd;   // a process whose PID and mount namespaces it joins, or -1
+    int cgroup;            // the open cgroup.procs of the cgroup that it enters, or -1
+    int sees_own_cgroup;   // whether the namespaces that it creates or joins include a cgroup namespace
+    int watch_channel;     // where covey_intercept_watches sends its listener, or -1
     int failed_stage; // out: one of the numbers below
     int error;        // out: its errno, 0 where the program runs
 };

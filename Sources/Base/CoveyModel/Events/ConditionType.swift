@@ -40,6 +40,8 @@ package struct ConditionType: RawRepresentable, Hashable, Codable, Sendable, Exp
     package static let sharedKernel: Self = "SharedKernel"
     /// Set if another VM wrote to one of its shared directories when it started.
     package static let separateLocks: Self = "SeparateLocks"
+    /// Set if a container reads copies of volumes, because other VMs were writing to them when it started.
+    package static let volumeCopies: Self = "VolumeCopies"
     /// True for a running VM while its host's disk is full. It is also the reason of `Ready` while that pauses the VM.
     package static let diskFull: Self = "DiskFull"
     /// True once the guard of a VM's node kills it when the node is cut off.

@@ -48,7 +48,7 @@ extension MachineSpec {
     /// Why Firecracker cannot serve this spec on any host; nil if it can.
     package var obstacleToFirecracker: String? {
         if !shares.isEmpty { return "Firecracker has no shared directories" }
-        if let kernelSharing, !kernelSharing.targets.isEmpty || writableVolumes.contains(where: { !$0.anonymous }) {
+        if let kernelSharing, !kernelSharing.targets.isEmpty || declaredVolumes.contains(where: { !$0.anonymous }) {
             return "other containers cannot join a Firecracker VM"
         }
         if accel == .tcg { return "Firecracker cannot emulate" }

@@ -7,7 +7,9 @@ extension MachineShape {
         guard count > 0 else { return }
         // The devices of VMs that join it need two.
         let usable = spec.kernelSharing == nil ? count : max(count - 2, 0)
-        let ids = spec.volumes.filter { !$0.leaving }.compactMap { $0.volumeID?.description }.prefix(usable)
+        // A disk in a slot could not become writable for a container that joins.
+        let plugged = spec.volumes.filter { !$0.leaving && !($0.readOnly && spec.kernelSharing != nil) }
+        let ids = plugged.compactMap { $0.volumeID?.description }.prefix(usable)
         slots = Array(ids) + Array(repeating: "", count: count - ids.count)
     }
 

@@ -33,6 +33,8 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case volumeProtection = "volume-protection"
     /// The records and backups of stacks, and restoring volumes in the place of others.
     case stackBackups = "stack-backups"
+    /// Volumes that are mounted in part, or at several paths.
+    case volumeViews = "volume-views"
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

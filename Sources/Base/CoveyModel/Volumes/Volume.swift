@@ -9,6 +9,10 @@ package struct Volume: Hashable, Codable, Sendable {
 
     /// Marks a volume that was created for one VM, under a generated name.
     package static let anonymousLabel = "covey.anonymous"
+    /// Marks a volume in whose place containers get a common directory in memory. The value has its mount options.
+    package static let tmpfsLabel = "covey.tmpfs"
+    /// Has the uid of whoever made a volume stand for a host directory. Nobody else can set it.
+    package static let binderLabel = "covey.binder"
 
     /// Puts the parts together.
     package init(metadata: Metadata<Volume>, spec: VolumeSpec, status: VolumeStatus) {

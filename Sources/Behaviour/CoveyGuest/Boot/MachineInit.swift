@@ -112,7 +112,6 @@ package final class MachineInit: MachineDuties {
         try GivenFiles.write(configuration.files)
         try SecretFiles.install(configuration.secrets.files)
         do throws(SystemError) {
-            if let limits = configuration.limits { try MemberGroup(creating: limits).enter() }
             if let path = configuration.runtime?.dockerSocket { try GuestAccept.listen(at: .socket(path)) }
             if configuration.runtime?.readOnlyRoot == true { try MountLayout.setRoot(readOnly: true) }
         } catch { throw error.coveyError }

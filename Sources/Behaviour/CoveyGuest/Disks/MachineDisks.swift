@@ -13,13 +13,18 @@ enum MachineDisks {
         let mount = requested.resolved
         do throws(SystemError) {
             try put(mount)
-        } catch  where mount.content != .ext4 && mount.content != .raw {
+        } catch  where ![.ext4, .raw, .memory].contains(mount.content) {
             throw CoveyError(
                 error.isErrno(ENODEV) ? .unsupported : .failure,
                 "the shared directory could not be mounted at \(mount.path): \(error)",
                 remedy: error.isErrno(ENODEV)
                     ? "the VM's kernel has no virtiofs; choose one that has it (covey kernel inspect)"
                     : "check the VM's console (covey logs --console)")
+        } catch  where !mount.subpath.isEmpty && error.isErrno(ENOENT) {
+            // Docker's CLI chooses its exit code by these words.
+            throw CoveyError(
+                .notFound, "the subpath \(mount.subpath) of the volume at \(mount.path): no such file or directory",
+                remedy: "create it in the volume first")
         } catch {
             throw CoveyError(
                 .failure, "the disk \(mount.serial) could not be mounted at \(mount.path): \(error)",
@@ -27,10 +32,10 @@ enum MachineDisks {
                     ? "it was not unmounted cleanly; attach it read-write to a VM and start that VM once"
                     : "check the VM's console (covey logs --console)")
         }
-        guard mount.content == .ext4 else { return }
+        guard mount.content == .ext4 || mount.content == .memory else { return }
         let seed = VolumeSeed(
             path: mount.path, copiesContent: mount.serial != GuestMount.scratchSerial, repeats: mount.seedsWhenEmpty)
-        if isWritable(mount) { try seed.run() }
+        if (try? FileFacts(mount.path))?.kind == .folder, access(mount.path, W_OK) == 0 { try seed.run() }
         guard mount.readOnly else { return }
         do throws(SystemError) {
             if mount.seedsWhenEmpty { try seed.showImageIfNew() }
@@ -57,21 +62,35 @@ enum MachineDisks {
             try ShareMounts.mountShare(mount)
         case .copy: try ShareMounts.mountCopy(mount)
         case .null: try ShareMounts.bind("/dev/null", mount)
+        case .memory: try MemoryVolume(serial: mount.serial).mount(mount)
         case .ext4:
             let device = try MachineBoot.awaitDisk(mount.serial)
             if mounted().contains(where: { $0.device == device && $0.path == mount.path }) { return }
+            guard mount.subpath.isEmpty else {
+                return try StagedMount.with { path throws(SystemError) in
+                    try mountVolume(device, at: path, mount)
+                } _: { root throws(SystemError) in
+                    try StagedMount.bind(part: mount, of: root)
+                }
+            }
             try makeFolder(mount.path, mode: 0o755)
             try MountLayout.changeMount(at: mount.path) { () throws(SystemError) in
-                try mountExt4(device, at: mount.path, readOnly: !isWritable(mount))
+                try mountVolume(device, at: mount.path, mount)
             }
-            guard !mount.readOnly else { return }
-            attempt { () throws(SystemError) in try FileSystemGrowth.run(disk: device, mountedAt: mount.path) }
         }
     }
 
-    /// A disk that this VM only reads is writable if another member of its kernel may write to it.
-    private static func isWritable(_ mount: GuestMount) -> Bool {
-        !mount.readOnly || disk(mount.serial).flatMap { try? readText("/sys/block/\($0)/ro") }?.trimmed == "0"
+    /// All mounts of a disk have one superblock, and the kernel refuses one that asks for the other mode.
+    private static func mountVolume(_ device: String, at path: String, _ mount: GuestMount) throws(SystemError) {
+        let writes = !mount.readOnly || mount.isDiskWritable
+        do throws(SystemError) {
+            try mountExt4(device, at: path, readOnly: !writes)
+        } catch  where error.isErrno(EBUSY) {
+            try mountExt4(device, at: path, readOnly: writes)
+            if writes { try mountFileSystem("none", nil, path, COVEY_MOUNT_REMOUNT, "discard") }
+        }
+        guard !mount.readOnly else { return }
+        attempt { () throws(SystemError) in try FileSystemGrowth.run(disk: device, mountedAt: path) }
     }
 
     /// Lets the file system on a disk take all of it, once the kernel has heard of its size.

@@ -10,7 +10,13 @@ enum MountLayout {
 
     /// Mounts the system's file systems, then the user's, parents first. Errors: a user's mount that failed.
     static func build(_ configuration: GuestConfiguration, hasInit: Bool) throws(CoveyError) {
-        if !hasInit { prepareContainer() }
+        if !hasInit {
+            prepareContainer()
+            // Before a volume is seeded, whose page cache would fill the VM's room.
+            do throws(SystemError) { try configuration.limits.map(MemberGroup.limitFirst) } catch {
+                throw error.coveyError
+            }
+        }
         var steps: [(path: String, disk: GuestMount?, tmpfs: TmpfsMount?)] = []
         for disk in configuration.mounts { steps.append((resolvedPath(disk.path), disk, nil)) }
         for tmpfs in configuration.runtime?.tmpfs ?? [] { steps.append((resolvedPath(tmpfs.path), nil, tmpfs)) }

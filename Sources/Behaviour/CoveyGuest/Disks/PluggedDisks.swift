@@ -81,6 +81,11 @@ extension MachineDisks {
     /// Puts a disk that was plugged in where it is to be seen.
     /// Errors: ``ErrorCode/unavailable`` while the kernel does not see it, ``ErrorCode/failure``.
     static func plug(_ disk: GuestMount) throws(CoveyError) {
+        if disk.content == .share {
+            do throws(SystemError) { return try ShareMounts.replace(with: disk.resolved) } catch {
+                throw error.coveyError
+            }
+        }
         PluggedDisks.loadDrivers()
         guard self.disk(disk.serial) != nil else {
             throw CoveyError(.unavailable, "the guest does not see disk \(disk.serial) yet")
@@ -107,7 +112,7 @@ extension MachineDisks {
         case .raw:
             let users = DiskUsers.find(device)
             guard users.isEmpty else { throw busy(disk.path, users) }
-        case .share, .copy, .null: throw CoveyError(.invalid, "\(disk.path) is not a disk")
+        case .share, .copy, .null, .memory: throw CoveyError(.invalid, "\(disk.path) is not a disk")
         }
         // What is mounted elsewhere, or part of another device, is held for itself alone.
         let held = open(device, O_RDONLY | O_EXCL | O_CLOEXEC)

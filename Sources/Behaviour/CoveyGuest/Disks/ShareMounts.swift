@@ -29,25 +29,33 @@ enum ShareMounts {
 
     /// The members of a kernel have one superblock, so only the bind mount is read-only. The host enforces it too.
     static func mountShare(_ mount: GuestMount) throws(SystemError) {
-        let staging = "/dev/.covey-share"
-        try makeFolder(staging)
-        try mountFileSystem(mount.serial, "virtiofs", staging, COVEY_MOUNT_NO_DEV)
-        defer {
-            _ = covey_unmount(staging, COVEY_UNMOUNT_DETACH)
-            _ = rmdir(staging)
+        try StagedMount.with { path throws(SystemError) in
+            try mountFileSystem(mount.serial, "virtiofs", path, COVEY_MOUNT_NO_DEV)
+            // A mount propagates to the workload's namespace with its flags, but a later change of those does not.
+            if mount.readOnly { try MountLayout.makeReadOnly(path) }
+        } _: { root throws(SystemError) in
+            // The host serves a single file as a directory that holds it under a fixed name.
+            let file = "\(root)/\(COVEY_SERVED_FILE)"
+            try bind(mount.subpath.isEmpty && fileExists(file) ? file : root + mount.subpath, mount)
         }
-        // The host serves a single file as a directory that holds it under a fixed name.
-        let file = "\(staging)/\(COVEY_SERVED_FILE)"
-        try bind(mount.subpath.isEmpty && fileExists(file) ? file : staging + mount.subpath, mount)
+    }
+
+    /// Mounts a share over files that another server has provided so far. The mounts below its path stay visible.
+    static func replace(with mount: GuestMount) throws(SystemError) {
+        let paths = ((try? readText("/proc/self/mounts")) ?? "")[...].parts(10).compactMap {
+            $0.parts(32).dropFirst().first
+        }
+        let inner = Set(paths.filter { $0.utf8.starts(with: "\(mount.path)/".utf8) }).sorted().map(String.init)
+        let copies = inner.map { covey_clone_mount($0) }
+        defer { for copy in copies where copy >= 0 { close(copy) } }
+        try mountShare(mount)
+        for (path, copy) in zip(inner, copies) where copy >= 0 {
+            try check("move_mount", path) { covey_attach_mount(copy, path) }
+        }
     }
 
     static func bind(_ source: String, _ mount: GuestMount) throws(SystemError) {
-        let isFile = try FileFacts(source).kind != .folder
-        try makeFolder(isFile ? parentFolder(mount.path) : mount.path, mode: 0o755)
-        if !fileExists(mount.path) { _ = try openFile(mount.path, [.writeOnly, .create], mode: 0o644) }
-        try MountLayout.changeMount(at: mount.path) { () throws(SystemError) in
-            try mountFileSystem(source, nil, mount.path, COVEY_MOUNT_BIND)
-            if mount.readOnly, mount.content != .null { try MountLayout.makeReadOnly(mount.path) }
-        }
+        try StagedMount.bind(source, at: mount.path)
+        if mount.readOnly, mount.content != .null { try MountLayout.makeReadOnly(mount.path) }
     }
 }

@@ -48,7 +48,7 @@ final class LoopbackResolver {
         guard count >= Self.headerLength, pending < Self.mostPending, let gateway else { return }
         let query = Array(buffer.prefix(count))
         func reply(_ response: [UInt8]?) {
-            guard var response else { return }
+            var response = response ?? Self.failure(to: query)
             response[2] |= query[2] & Self.recursionDesired
             _ = sendto(listener.raw, response, response.count, 0, &client, length)
         }
@@ -59,6 +59,14 @@ final class LoopbackResolver {
             if let response, response[2] & Self.authoritative != 0 { return reply(response) }
             ask(servers[...], query, then: reply)
         }
+    }
+
+    /// SERVFAIL, which spares the client its timeout.
+    private static func failure(to query: [UInt8]) -> [UInt8] {
+        var response = query
+        response[2] = 0x80
+        response[3] = 0x82
+        return response
     }
 
     /// Passes on the first response; nil if no server responds.

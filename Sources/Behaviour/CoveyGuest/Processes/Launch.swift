@@ -19,6 +19,8 @@ struct ProgramDefaults {
     /// Whether the VM has neither a main process nor an init.
     var isIdle = false
     var oomKills: OOMWatch?
+    /// Nil for a VM without shares.
+    var watches: WatchService?
     /// ``environment`` without the secrets.
     var configuredEnvironment: [String: String] = [:]
 
@@ -28,7 +30,9 @@ struct ProgramDefaults {
     }
 
     /// The same limits and namespace, without the image's environment, user and directory.
-    var bare: ProgramDefaults { ProgramDefaults(resetsOOMScore: resetsOOMScore, limits: limits, main: main) }
+    var bare: ProgramDefaults {
+        ProgramDefaults(resetsOOMScore: resetsOOMScore, limits: limits, main: main, watches: watches)
+    }
 }
 
 extension ProgramDefaults {
@@ -47,7 +51,9 @@ extension ProgramDefaults {
         stopSignal = (runtime.stopSignal ?? configuration.image.stopSignal).flatMap(LinuxSignal.number) ?? SIGTERM
         isIdle = configuration.purpose == .idle
         if getpid() == 1 {
-            main = MainProcess(noInit: runtime.noInit, needsNamespace: configuration.hidesOtherProcesses)
+            main = MainProcess(
+                noInit: runtime.noInit, needsNamespace: configuration.hidesOtherProcesses,
+                group: configuration.limits == nil ? nil : MemberGroup.workload)
         }
         self.resetsOOMScore = resetsOOMScore
     }
@@ -115,12 +121,13 @@ func launch(_ request: GuestExecRequest, _ defaults: ProgramDefaults) throws(Lau
     }
     let descriptors = try openDescriptors(request, owner: identity)
     defer { for descriptor in Set(descriptors.theirs) { close(descriptor) } }
-    let spawn = Spawn(
+    var spawn = Spawn(
         candidates: candidates, arguments: program.arguments,
         environment: environment.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" },
         directory: directory, identity: identity,
         descriptors: descriptors.theirs, controlsTerminal: program.terminal, resetsOOMScore: defaults.resetsOOMScore,
-        limits: defaults.limits, namespace: defaults.main?.namespace)
+        limits: defaults.limits, watches: defaults.watches)
+    defaults.main?.place(&spawn)
     do throws(LaunchFailure) {
         let started =
             if let main = defaults.main(for: request) { try main.start(spawn) } else { try spawn.start() }

@@ -12,6 +12,10 @@ final class MainProcess {
 
     private let noInit: Bool
     private let needsNamespace: Bool
+    /// The cgroup of the workload, which it sees as the root; nil if that is the agent's.
+    private let group: MemberGroup?
+    /// The namespace's first process.
+    private var first: Int32?
     /// The minimal init; nil without one.
     private(set) var initProcess: Int32?
 
@@ -19,9 +23,21 @@ final class MainProcess {
     private(set) var namespace: Int32?
 
     /// - Parameter needsNamespace: Whether root gets a PID namespace too.
-    init(noInit: Bool, needsNamespace: Bool) {
+    init(noInit: Bool, needsNamespace: Bool, group: MemberGroup? = nil) {
         self.noInit = noInit
         self.needsNamespace = needsNamespace
+        self.group = group
+    }
+
+    /// Puts a process into the workload's namespaces and cgroup.
+    func place(_ process: inout Spawn) {
+        process.namespace = namespace
+        process.seesOwnGroup = group != nil
+        // A fork's hooks run while the workload is frozen.
+        guard let group, group.read("cgroup.freeze").trimmed == "0" else { return }
+        // A cgroup that hands its controllers down takes no process, as under a nested container engine.
+        let isDivided = !group.read("cgroup.subtree_control").trimmed.isEmpty
+        process.group = isDivided ? first.flatMap(MemberGroup.init(of:)) : group
     }
 
     /// Starts the command. ``release()`` must follow when it has exited or failed to start.
@@ -32,6 +48,7 @@ final class MainProcess {
             command.createsNamespace = true
             let started = try command.start()
             namespace = fcntl(started.pidfd, F_DUPFD_CLOEXEC, 3)
+            first = started.pid
             return started
         }
         if command.identity.user == 0, !needsNamespace {
@@ -52,15 +69,18 @@ final class MainProcess {
         if let initProcess { _ = kill(initProcess, SIGKILL) }
         if let namespace { close(namespace) }
         (initProcess, namespace) = (nil, nil)
+        first = nil
     }
 
     private func startInit(for command: Spawn) throws(LaunchFailure) {
         let started = try Spawn(
             candidates: ["/proc/self/exe"], arguments: ["covey-init", MainProcess.initArgument],
             environment: command.environment, directory: "/", identity: command.identity,
-            descriptors: command.descriptors, createsNamespace: true
+            descriptors: command.descriptors, createsNamespace: true, group: command.group,
+            seesOwnGroup: command.seesOwnGroup
         ).start()
         (initProcess, namespace) = (started.pid, started.pidfd)
+        first = started.pid
         // The kernel gives /proc/PID/fd to the user at the end of the exec, after it has resumed this process.
         let deadline = ContinuousClock.now + .seconds(5)
         while command.identity.user != 0, (try? FileFacts("/proc/\(started.pid)/fd"))?.user == 0,
@@ -71,11 +91,12 @@ final class MainProcess {
         }
     }
 
-    /// The namespace needs its own `/proc`. All other mounts propagate both ways, for `volume attach` and `cp`.
+    /// The namespace needs its own `/proc` and cgroup tree. All other mounts propagate both ways, for `volume attach` and `cp`.
     private func shareMounts() throws(LaunchFailure) {
         do throws(SystemError) {
             try mountFileSystem("none", nil, "/", COVEY_MOUNT_SHARED | COVEY_MOUNT_RECURSIVE)
             try mountFileSystem("none", nil, "/proc", COVEY_MOUNT_PRIVATE)
+            if group != nil { try mountFileSystem("none", nil, "/sys", COVEY_MOUNT_PRIVATE | COVEY_MOUNT_RECURSIVE) }
         } catch { throw LaunchFailure(125, "cannot create a PID namespace: \(error)") }
     }
 }

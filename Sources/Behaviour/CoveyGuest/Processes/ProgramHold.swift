@@ -22,8 +22,10 @@ final class ProgramHold {
     func hold(besideInit: Bool) throws(CoveyError) {
         isHeld = true
         do throws(SystemError) {
-            try prepare()
-            try collect(besideInit: besideInit)
+            if MemberGroup.workload == nil {
+                try prepare()
+                try collect(besideInit: besideInit)
+            }
             for group in try groups() { try write("1", "\(group)/cgroup.freeze") }
             try awaitFrozen()
         } catch {
@@ -37,7 +39,7 @@ final class ProgramHold {
     /// Lets all go on; idempotent.
     func release() {
         isHeld = false
-        if fileExists(tree) { thaw() }
+        if fileExists(tree) || MemberGroup.workload != nil { thaw() }
     }
 
     /// Returns the processes that had no cgroup of their own to the root, unless they are frozen again.
@@ -118,9 +120,10 @@ final class ProgramHold {
         return text.utf8.split(separator: UInt8(ascii: "\n")).contains { Substring($0) == "frozen 1" }
     }
 
-    /// The groups directly below the root.
+    /// The workload's group if it has one, and otherwise those directly below the root.
     private func groups() throws(SystemError) -> [String] {
-        try listFolder(tree).map { "\(tree)/\($0)" }.filter { fileExists("\($0)/cgroup.freeze") }
+        if let workload = MemberGroup.workload { return [workload.path] }
+        return try listFolder(tree).map { "\(tree)/\($0)" }.filter { fileExists("\($0)/cgroup.freeze") }
     }
 
     private func members(of group: String) throws(SystemError) -> [Int32] {

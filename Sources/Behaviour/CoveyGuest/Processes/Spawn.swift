@@ -1,5 +1,6 @@
 internal import CCovey
 internal import CoveyModel
+internal import CoveySystem
 internal import Glibc
 
 /// A process to start, with everything resolved.
@@ -20,6 +21,12 @@ struct Spawn {
     var createsNamespace = false
     /// A pidfd of the process whose PID namespace it joins; nil is the agent's.
     var namespace: Int32?
+    /// The cgroup that it enters; nil is the agent's.
+    var group: MemberGroup?
+    /// Whether those namespaces include one for cgroups.
+    var seesOwnGroup = false
+    /// Answers its calls of `inotify_add_watch`; nil leaves them to the kernel.
+    var watches: WatchService?
 
     /// Starts the process. The caller owns the pidfd.
     func start() throws(LaunchFailure) -> (pid: Int32, pidfd: Int32) {
@@ -31,6 +38,17 @@ struct Spawn {
         plan.resets_oom_score = resetsOOMScore ? 1 : 0
         plan.creates_namespace = createsNamespace ? 1 : 0
         plan.namespace_pidfd = namespace ?? -1
+        plan.sees_own_cgroup = seesOwnGroup ? 1 : 0
+        plan.watch_channel = watches?.channel ?? -1
+        plan.cgroup = -1
+        if let group {
+            do throws(SystemError) {
+                plan.cgroup = try openFile("\(group.path)/cgroup.procs", .writeOnly).release()
+            } catch {
+                throw explain(Int32(COVEY_PROGRAM_START), error.errno)
+            }
+        }
+        defer { if plan.cgroup >= 0 { close(plan.cgroup) } }
         let rlimits = limits.map {
             covey_limit(
                 resource: $0.resource ?? -1, soft: UInt64(bitPattern: $0.soft), hard: UInt64(bitPattern: $0.hard))

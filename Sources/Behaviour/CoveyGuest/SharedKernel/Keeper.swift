@@ -10,9 +10,10 @@ enum Keeper {
     static func start(for first: GuestMember) throws(SystemError) {
         guard Membership.current == nil else { return }
         PluggedDisks.loadDrivers()
-        let group = try MemberGroup(creating: first)
+        let isLimited = MemberGroup.workload != nil
+        let group = isLimited ? MemberGroup.first : try MemberGroup(creating: first)
         try makeFolder(MemberGroup.keeper.path, mode: 0o755)
-        try group.takeProcesses(of: .root)
+        try (isLimited ? MemberGroup.firstAgent : group).takeProcesses(of: .root)
         var pipe = try makePipe()
         let reader = pipe.takeFirst()
         let writer = pipe.takeSecond()

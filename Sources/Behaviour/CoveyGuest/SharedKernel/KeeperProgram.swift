@@ -37,7 +37,7 @@ enum KeeperProgram {
             try group.set("cgroup.freeze", isFrozen ? "1" : "0")
             try group.wait(until: "frozen", is: isFrozen ? 1 : 0)
         case .connect(let name, let interfaces):
-            guard let process = MemberGroup(name).processes.first else { throw SystemError("find", name, errno: ESRCH) }
+            guard let process = MemberGroup(name).processes.min() else { throw SystemError("find", name, errno: ESRCH) }
             try MemberStart.move(interfaces, from: RouteSocket(), to: process)
         case .release(let disks, let interfaces, let places):
             for serial in disks { try release(disk: serial) }
@@ -59,10 +59,12 @@ enum KeeperProgram {
             // A process may have forked since it was listed. The host has the deadline.
             usleep(20_000)
         }
+        group.dropCache()
         group.remove()
     }
 
     private static func release(disk serial: String) throws {
+        try MemoryVolume(serial: serial).remove()
         guard let disk = MachineDisks.disk(serial) else { return }
         // The last unmount may still be under way. A loop device can hold a file system for good, which is then only synced.
         let unmounted = try? MachineBoot.awaitThing(disk) {

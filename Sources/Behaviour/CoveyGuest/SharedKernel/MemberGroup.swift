@@ -10,11 +10,18 @@ struct MemberGroup: Equatable {
     static let kernel = MemberGroup(path: "\(root.path)/covey.kernel")
     static let keeper = MemberGroup("keeper")
 
+    /// The member that has booted the kernel. If it was limited from its start, it has two children.
+    static let first = MemberGroup(GuestMember.first)
+    static let firstAgent = MemberGroup("\(GuestMember.first)/agent")
+    private static let firstWorkload = MemberGroup("\(GuestMember.first)/workload")
+    /// What the first member's agent may use beside its workload.
+    private static let agentMemory = ByteCount.mebibytes(32)
+
+    /// Where the first member's processes are, apart from its agent; nil if they have no group of their own.
+    static var workload: MemberGroup? { fileExists(firstWorkload.path) ? firstWorkload : nil }
+
     /// The group that limits this agent's workload; nil if it has the whole VM.
-    static var own: MemberGroup? {
-        let first = MemberGroup(GuestMember.first)
-        return Membership.current?.group ?? (fileExists(first.path) ? first : nil)
-    }
+    static var own: MemberGroup? { workload ?? Membership.current?.group }
 
     let path: String
 
@@ -22,13 +29,39 @@ struct MemberGroup: Equatable {
 
     init(_ name: String) { path = "\(Self.kernel.path)/\(name)" }
 
+    /// The group of a process; nil if it has exited.
+    init?(of process: Int32) {
+        let lines = ((try? readText("/proc/\(process)/cgroup")) ?? "")[...].parts(10)
+        guard let line = lines.first(where: { $0.utf8.starts(with: "0::".utf8) }) else { return nil }
+        path = Self.root.path + String(Substring(line.utf8.dropFirst(3)))
+    }
+
     /// Creates a member's group with its limits.
     init(creating member: GuestMember) throws(SystemError) {
         self.init(member.name)
         try makeFolder(path, mode: 0o755)
-        for parent in [Self.root, Self.kernel] { try parent.set("cgroup.subtree_control", "+cpu +memory") }
+        for parent in [Self.root, Self.kernel] { try parent.handDownControllers() }
+        try limit(to: member)
+    }
+
+    /// Limits the calling agent and the workload that it is about to start.
+    static func limitFirst(to member: GuestMember) throws(SystemError) {
+        var whole = member
+        whole.memory = ByteCount(member.memory.bytes + agentMemory.bytes)
+        try MemberGroup(creating: whole).handDownControllers()
+        for child in [firstAgent, firstWorkload] { try makeFolder(child.path, mode: 0o755) }
+        try firstWorkload.limit(to: member)
+        try firstAgent.enter()
+    }
+
+    private func limit(to member: GuestMember) throws(SystemError) {
         try set("memory.max", "\(member.memory.bytes)")
         try set("cpu.max", "\(member.milliCPUs * 100) 100000")
+    }
+
+    private func handDownControllers() throws(SystemError) {
+        let names = read("cgroup.controllers").trimmed[...].parts(32)
+        try set("cgroup.subtree_control", names.map { "+\($0)" }.joined(separator: " "))
     }
 
     var children: [MemberGroup] {
@@ -92,6 +125,9 @@ struct MemberGroup: Equatable {
         usage.available = ByteCount(min(max(limit - charged + cached, 0), limit))
         usage.cached = cached
     }
+
+    /// Drops the page cache of a group without processes, which would otherwise stay in the VM for good.
+    func dropCache() { try? set("memory.max", "0") }
 
     /// Removes it and its descendants, as far as they are empty.
     func remove() {

@@ -56,7 +56,8 @@ struct MemberStart {
 
     /// The namespace file of a member's command, which follows its agent and may have a PID namespace of its own.
     private func namespace(_ kind: String, of name: String) throws -> String {
-        guard let process = MemberGroup(name).processes.prefix(2).last else {
+        let workload = name == GuestMember.first ? MemberGroup.workload : nil
+        guard let process = workload?.processes.min() ?? MemberGroup(name).processes.prefix(2).last else {
             throw CoveyError(.conflict, "the container whose \(kind) namespace it joins has stopped")
         }
         return "/proc/\(process)/ns/\(kind)"

@@ -163,6 +163,8 @@ package struct NodeSettings: Hashable, Sendable {
     package var cpus: Int?
     /// The host's memory in all; nil where nobody knows.
     package var memory: ByteCount?
+    /// What a container without a limit gets. The room in containers' VMs is a multiple of it.
+    package var containerMemory = ByteCount.gibibytes(1)
     /// The host kernel's release, as `uname -r` prints it; nil if unknown.
     package var hostKernel: String?
 

@@ -79,7 +79,7 @@ final class NodeServices: Sendable {
                 node: node, machines: machines, records: repositories.volumes, disks: host.disks, images: host.images,
                 volumes: host.volumes))
         kernels = SharedKernels(node, host: host, machines: machines)
-        seating = KernelSeating(node, machines: machines, kernels: kernels, host: host)
+        seating = KernelSeating(node, machines: machines, kernels: kernels, volumes: volumeDisks, folders: host.folders)
         shares = ShareServers(node: node, kernels: kernels, server: host.folders, supervisor: host.supervisor)
         spool = UploadSpool(
             node: node, images: repositories.images, kernels: repositories.kernels, snapshots: repositories.snapshots)

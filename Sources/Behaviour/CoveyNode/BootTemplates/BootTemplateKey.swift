@@ -15,6 +15,8 @@ struct BootTemplateKey: Hashable, Codable, Sendable {
     private let accelerator: Accelerator
     private let cpus, disks, interfaces, slots, shares: Int
     private let memory, memoryPadding: ByteCount
+    /// Nil without any.
+    private let room: ByteCount?
     private let hasBalloon, isNested: Bool
     private let kernel, initramfs, tools: String
     private let kernelArguments: [String]
@@ -34,6 +36,7 @@ struct BootTemplateKey: Hashable, Codable, Sendable {
         (cpus, interfaces, slots, shares) = (plan.cpus, plan.interfaces.count, plan.slots, plan.shares.count)
         disks = plan.disks.count { $0.slot == nil }
         (memory, memoryPadding) = (plan.memory, plan.memoryPadding)
+        room = plan.room.bytes > 0 ? plan.room : nil
         (hasBalloon, isNested) = (plan.givesMemoryBack, plan.nestedVirtualization)
         (kernel, initramfs, self.tools, kernelArguments) = (plan.kernel, plan.initramfs, tools, plan.kernelArguments)
         keptDisks = driver.resetsDevices ? nil : plan.disks.map(\.readOnly)
@@ -67,6 +70,7 @@ struct BootTemplateKey: Hashable, Codable, Sendable {
             user: node.instance.bootTemplateUser, slots: slots)
         (plan.givesMemoryBack, plan.memoryPadding, plan.nestedVirtualization) = (hasBalloon, memoryPadding, isNested)
         plan.shareSlots = shares
+        plan.room = room ?? ByteCount(0)
         return plan
     }
 

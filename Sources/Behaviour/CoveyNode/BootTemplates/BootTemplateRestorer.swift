@@ -76,13 +76,14 @@ final class BootTemplateRestorer: Sendable {
     private func sharedMemory(of template: BootTemplate, for plan: LaunchPlan) async throws -> SharedDescriptor? {
         let left = try await node.pool.run { [memoryLeft] in try memoryLeft() }
         // virtiofsd has to map the memory too.
-        guard plan.shares.isEmpty, !plan.expectsMembers, plan.memory <= Self.largestSharing,
-            left.map({ $0 >= plan.memory.costWithTemplate }) ?? true
+        guard plan.shares.isEmpty, !plan.expectsMembers, plan.ownMemory <= Self.largestSharing,
+            left.map({ $0 >= plan.ownMemory.costWithTemplate }) ?? true
         else {
             return nil
         }
         let size = ByteCount(plan.memory.bytes + plan.memoryPadding.bytes)
-        let memory = try await memories.load(template.id, template.saved, size: size, driver: template.key.driver)
+        let memory = try await memories.load(
+            template.id, template.saved, size: size, room: plan.room, driver: template.key.driver)
         recent.withLock { $0[template.id] = memory.map { ($0, node.clock.uptime() + Self.linger) } }
         return memory
     }

@@ -238,7 +238,7 @@ struct CopyGuestLauncher: Sendable {
             plans.append(try await volumes.disk(of: volume, seat.opening(mount), slot: nil))
             attached.append(volume.metadata.id)
         }
-        let mounts = try await volumes.guestMounts(of: machine, attached: attached)
+        let mounts = try await volumes.guestMounts(of: machine, attached: attached, RunMounts(seat))
         return (plans, mounts)
     }
 

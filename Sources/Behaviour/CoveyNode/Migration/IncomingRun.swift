@@ -16,12 +16,14 @@ struct IncomingRun: Sendable {
     private let disks: any MachineDiskStore
     private let volumes: any VolumeLibrary
     private let volumeDisks: VolumeDisks
+    private let diskCopies: DiskCopies
     private let networks: NetworkController
     private let heartbeat: Heartbeat?
 
     init(_ id: MachineID, services: NodeServices) {
         let host = services.host
         tenants = host.repositories.tenants
+        diskCopies = services.diskCopies
         vm = MachineContext(id, node: services.node, store: services.machines.writer(id))
         (copies, takeovers, runs) = (services.incoming, host.repositories.takeovers, host.repositories.runs)
         (artifacts, drivers, disks, volumes) = (services.artifacts, services.drivers, host.disks, host.volumes)
@@ -50,8 +52,10 @@ struct IncomingRun: Sendable {
                 machine, on: vm.node, generation: generation, accelerator: record.accelerator, kernel: boot.kernel,
                 root: root, slot: takeover.slot))
         (launch.plan.disks[1].path, launch.plan.awaitsMigration) = (layout.tools(id), true)
+        launch.plan.room = record.room ?? ByteCount(0)
         if machine.spec.isHighlyAvailable { try await heartbeat?.fence(.cover(launch.plan.processName)) }
-        try await DisksHook(vm: vm, volumes: volumeDisks).prestart(&launch)
+        try await DisksHook(vm: vm, volumes: volumeDisks, copies: ReaderCopies(copies: diskCopies, id: id)).prestart(
+            &launch)
         try await NetworkHook(vm, networks: networks).prestart(&launch)
         try await CPULimitHook(tenants: tenants).prestart(&launch)
         try await RunDirectoryHook(vm: vm).prestart(&launch)

@@ -11,8 +11,10 @@ struct KernelHook: PrestartHook, GuestConfigurationHook, ReconcileHook {
 
     func prestart(_ launch: inout Launch) async throws {
         let seat = launch.seat
-        launch.plan.expectsMembers = launch.plan.acceptsMembers && (seat.hasGroup || launch.machine.spec.writesToMounts)
-        if let limit = launch.plan.cpuLimit, seat.hasGroup {
+        let hasMounts = !launch.machine.spec.declaredVolumes.isEmpty || !launch.machine.spec.shares.isEmpty
+        launch.plan.expectsMembers = launch.plan.acceptsMembers && (seat.hasGroup || hasMounts)
+        // The guest's cgroups have the exact limits.
+        if let limit = launch.plan.cpuLimit, launch.plan.room.bytes > 0, seat.hasGroup || hasMounts {
             launch.plan.cpuLimit = max(limit, Double(launch.plan.cpus))
         }
         if let warning = seat.warning {
@@ -24,9 +26,11 @@ struct KernelHook: PrestartHook, GuestConfigurationHook, ReconcileHook {
         _ configuration: inout GuestConfiguration, of machine: VirtualMachine, abilities: GuestAbilities
     ) async throws {
         guard machine.spec.kernelSharing != nil, let run = vm.run, run.member == nil else { return }
-        let hasGroup = try await RunMounts.read(vm.id, run.generation, on: vm.node)?.hasGroup == true
-        configuration.hidesOtherProcesses = hasGroup || machine.spec.writesToMounts
-        if hasGroup { configuration.limits = GuestMember(named: GuestMember.first, machine.spec) }
+        let hasRoom = try await RunRecord.read(of: vm.id, on: vm.node)?.room != nil
+        // An older daemon may have launched it.
+        if !hasRoom, try await RunMounts.read(vm.id, run.generation, on: vm.node)?.hasGroup != true { return }
+        configuration.hidesOtherProcesses = true
+        configuration.limits = GuestMember(named: GuestMember.first, machine.spec)
     }
 
     func reconcile(_ machine: VirtualMachine) async throws {
@@ -45,8 +49,4 @@ struct KernelHook: PrestartHook, GuestConfigurationHook, ReconcileHook {
             : "it shares its VM with \(names.sorted().joined(separator: ", "))"
         try await vm.setCondition(.sharedKernel, .yes, reason: kernel.id, message, current: machine)
     }
-}
-
-extension MachineSpec {
-    fileprivate var writesToMounts: Bool { !writableVolumes.isEmpty || shares.contains { !$0.readOnly } }
 }

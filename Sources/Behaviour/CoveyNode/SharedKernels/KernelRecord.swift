@@ -12,6 +12,8 @@ struct KernelRecord: Codable, Sendable {
         /// See ``GuestMember/name``.
         let name: String
         var isFrozen = false
+        /// What it is accounted for; nil if an older daemon has added it.
+        var memory: ByteCount?
 
         var isFirst: Bool { name == GuestMember.first }
         var rootSerial: String { isFirst ? DiskPlan.rootSerial : name }
@@ -26,7 +28,7 @@ struct KernelRecord: Codable, Sendable {
             case channels
         }
 
-        let kind: Kind
+        var kind: Kind
         /// Nil for one that the first member has brought.
         var place: BridgePlace?
         /// The names of members.
@@ -41,11 +43,13 @@ struct KernelRecord: Codable, Sendable {
     /// The VMM, with its second control socket.
     var handle: MachineHandle
     var memory: ByteCount
+    /// Nil unless it was booted with room. Then the host provides only its members' memory, and read-only disks have barriers.
+    var size: GuestSize?
     /// False until the keeper runs, and from the beginning of its end.
     var isOpen = false
     /// Whether the guest's memory is a template's, which no virtiofsd can map.
     var hasPrivateMemory = false
-    /// Whether the first member's interfaces have changed, so that its VMM no longer matches its run record.
+    /// Whether the first member's devices have changed, so that its VMM no longer matches its run record.
     var isAltered = false
     /// The hot-plug slots that can take a bridge, and those that have one.
     var slots: [Int]
@@ -58,15 +62,29 @@ struct KernelRecord: Codable, Sendable {
         self.handle = handle
         memory = run.spec.memory
         slots = (run.shape?.freeSlots ?? []).reversed()
-        members = [Member(machine: handle.machine, generation: handle.runGeneration, name: GuestMember.first)]
+        size = run.room == nil ? nil : run.guestSize
+        members = [
+            Member(
+                machine: handle.machine, generation: handle.runGeneration, name: GuestMember.first,
+                memory: run.ownMemory)
+        ]
         var kinds: [Device.Kind] = [.disk(serial: DiskPlan.rootSerial, readOnly: false)]
         for mount in run.spec.volumes {
             guard let id = mount.volumeID else { continue }
-            kinds.append(.disk(serial: id.serial, readOnly: mount.readOnly && !mounts.writableVolumes.contains(id)))
+            let serial = mounts.serial(of: id, in: handle.machine)
+            kinds.append(.disk(serial: serial, readOnly: mount.readOnly && !mounts.opensWritable(id)))
         }
         kinds += run.spec.networks.compactMap(\.mac).enumerated().map { .interface(mac: $1, index: $0) }
         kinds += mounts.shares.servers.map { .share($0) }
         devices = kinds.map { Device(kind: $0, users: [GuestMember.first]) }
+    }
+
+    /// The sum of the members' limits, each with its share of the guest's kernel.
+    var usedMemory: ByteCount { ByteCount(members.compactMap(\.memory?.bytes).reduce(0, +)) }
+    var freeMemory: ByteCount { ByteCount(max(memory.bytes - usedMemory.bytes, 0)) }
+
+    func hasWritable(_ volume: VolumeID) -> Bool {
+        devices.contains { $0.kind == .disk(serial: volume.serial, readOnly: false) }
     }
 
     /// Nil if all bridges that it can have are full.

@@ -1,41 +1,39 @@
 internal import CoveyModel
+internal import CoveyStorage
 internal import CoveySystem
 internal import CoveyVMM
 internal import Synchronization
 
-/// Decides in which kernel a VM starts. The VMs of a group start one at a time, so that each sees where the others are.
+/// Gives each VM that starts its ``KernelSeat``. The VMs of a group start one at a time, so that each sees where the
+/// others are.
 final class KernelSeating: Sendable {
-    /// Where a VM of the group is.
-    private enum Whereabouts {
-        case nowhere
-        case kernel(SharedKernel)
-        case alone
-        /// It cannot be joined, for a reason and with a remedy.
-        case closed(String, String)
-        /// It is on its way to one of the others.
-        case moving
-    }
+    /// How long a container that was refused counts as present. With `--rm` it is gone before its user can act.
+    private static let refusalMemory = Duration.seconds(3600)
 
     private let node: NodeContext
     private let machines: NodeMachines
     private let kernels: SharedKernels
+    private let volumes: VolumeDisks
     private let folders: any FolderServer
-    private let memoryLeft: @Sendable () throws -> ByteCount?
-    /// This node's VMs that share anything, with their specs as last seen, and their shares' real paths once known.
-    private let known = Mutex<[MachineID: (machine: VirtualMachine, paths: [String]?)]>([:])
+    /// This node's VMs that share anything, with their specs as last seen, and what their shares lead to once known.
+    private let known = Mutex<[MachineID: (machine: VirtualMachine, sources: [ShareSource?]?)]>([:])
+    private let refused = Mutex<[(ties: KernelTies, until: Duration)]>([])
     private let starting = Mutex<Set<MachineID>>([])
 
-    init(_ node: NodeContext, machines: NodeMachines, kernels: SharedKernels, host: MachineHost) {
+    init(
+        _ node: NodeContext, machines: NodeMachines, kernels: SharedKernels, volumes: VolumeDisks,
+        folders: any FolderServer
+    ) {
         self.node = node
         self.machines = machines
         self.kernels = kernels
-        folders = host.folders
-        memoryLeft = host.memoryLeft
+        self.volumes = volumes
+        self.folders = folders
     }
 
     func observe(_ machine: VirtualMachine) {
         guard machine.sharesAnything else { return }
-        known.withLock { $0[machine.metadata.id] = (machine, $0[machine.metadata.id]?.paths) }
+        known.withLock { $0[machine.metadata.id] = (machine, $0[machine.metadata.id]?.sources) }
     }
 
     func forget(_ id: MachineID) { known.withLock { $0[id] = nil } }
@@ -49,147 +47,129 @@ final class KernelSeating: Sendable {
     ) async throws -> T? {
         guard machine.sharesAnything else { return try await start(KernelSeat()) }
         let id = machine.metadata.id
-        var own = KernelTies(machine, hostPaths: await realPaths(of: machine))
+        var own = KernelTies(machine, sources: await sources(of: machine))
         if isCopyGuest {
             own.paths = [:]
             own.targets = []
         }
-        // It is known by now. So of two VMs that start together, at least one has the other in its group.
+        // It is known by now. So of two VMs that start together, at least one has the other among its rivals.
         guard starting.withLock({ $0.insert(id).inserted }) else { return nil }
         defer { starting.withLock { _ = $0.remove(id) } }
-        let others = try await candidates(beside: own)
-        let group = own.group(among: others)
-        guard try await takeTurn(id, in: Set(group.map(\.id))) else { return nil }
-        var seat = try await KernelSeat(
-            for: own, in: group, memory: group.isEmpty ? ByteCount(0) : mostMemory(),
-            cpus: (node.settings.cpus ?? 1) / 2)
-        guard try await choose(&seat, for: own, in: group, isCopyGuest: isCopyGuest) else { return nil }
-        seat.warning = warning(for: own, among: others, in: seat.kernel)
+        guard try await takeTurn(id, among: neighbours(of: own).rivals),
+            let seat = try await seat(among: neighbours(of: own), isCopyGuest: isCopyGuest)
+        else { return nil }
         let result: Result<T, any Error>
-        do { result = .success(try await start(seat)) } catch { result = .failure(error) }
+        do { result = .success(try await start(withWritableVolumes(seat, of: machine))) } catch {
+            result = .failure(error)
+        }
         await seat.kernel?.release()
         return try result.get()
     }
 
     /// Of two VMs that see each other, the one with the higher id gives way, and the other waits a moment for that.
-    private func takeTurn(_ id: MachineID, in group: Set<MachineID>) async throws -> Bool {
+    private func takeTurn(_ id: MachineID, among rivals: Set<MachineID>) async throws -> Bool {
         for _ in 0..<10 {
-            guard let rival = starting.withLock({ $0.intersection(group).min() }) else { return true }
+            guard let rival = starting.withLock({ $0.intersection(rivals).min() }) else { return true }
             if rival < id { break }
             try await node.clock.sleep(.milliseconds(20))
         }
         return false
     }
 
-    private func realPaths(of machine: VirtualMachine) async -> [String] {
-        var paths: [String] = []
-        for share in machine.spec.shares {
-            paths.append(await folders.inspect(share, reading: nil)?.path ?? share.hostPath)
+    /// Nil to wait.
+    private func seat(among neighbours: KernelNeighbours, isCopyGuest: Bool) async throws -> KernelSeat? {
+        var expected: [KernelTies] = []
+        for other in neighbours.expected {
+            // Finished jobs pile up, and seldom run again.
+            let present = try await ifFound { try await machines.get(other.id) }
+            if present?.status.lastEnd != .programExited || present?.isOver(at: node.clock.now()) == false {
+                expected.append(other)
+            }
         }
-        known.withLock { [paths] in $0[machine.metadata.id] = (machine, paths) }
-        return paths
+        var seat = KernelSeat(for: neighbours.own, expecting: expected, node.settings)
+        let choice = KernelChoice(
+            node: node, machines: machines, kernels: kernels, neighbours: neighbours, isCopyGuest: isCopyGuest)
+        do { guard try await choice.choose(&seat) else { return nil } } catch let error as CoveyError
+            where error.code == .conflict
+        {
+            remember(neighbours.own)
+            throw error
+        }
+        if !isCopyGuest { refused.withLock { $0.removeAll { $0.ties.resembles(neighbours.own) } } }
+        seat.warning = warning(among: neighbours, in: seat.kernel)
+        return seat.kernel == nil ? seat : seat.withoutRoom
     }
 
-    private func candidates(beside own: KernelTies) async throws -> [KernelTies] {
+    private func remember(_ ties: KernelTies) {
+        refused.withLock { [until = node.clock.uptime() + Self.refusalMemory] in
+            $0 = $0.filter { !$0.ties.resembles(ties) }.suffix(63) + [(ties, until)]
+        }
+    }
+
+    private func sources(of machine: VirtualMachine) async -> [ShareSource?] {
+        var sources: [ShareSource?] = []
+        for share in machine.spec.shares { sources.append(await folders.inspect(share, reading: nil)) }
+        known.withLock { [sources] in $0[machine.metadata.id] = (machine, sources) }
+        return sources
+    }
+
+    private func neighbours(of own: KernelTies) async throws -> KernelNeighbours {
+        let entries = known.withLock { $0 }
         var all: [KernelTies] = []
-        for (id, entry) in known.withLock({ $0 }).sorted(by: { $0.key < $1.key }) where id != own.id {
-            let paths = if let paths = entry.paths { paths } else { await realPaths(of: entry.machine) }
-            var other = KernelTies(entry.machine, hostPaths: paths)
-            if other.volumes.contains(where: { !$0.value && own.volumes[$0.key] != nil }) {
-                for volume in try await kernels.writableVolumes(of: id, among: Array(other.volumes.keys)) {
-                    other.volumes[volume] = true
-                }
+        for (id, entry) in entries.sorted(by: { $0.key < $1.key }) where id != own.id {
+            let found = if let found = entry.sources { found } else { await sources(of: entry.machine) }
+            var other = KernelTies(entry.machine, sources: found)
+            if other.volumes.values.contains(false) {
+                other.volumes = try await kernels.volumesAsOpened(by: id, other.volumes)
             }
             all.append(other)
         }
-        return all
+        let now = node.clock.uptime()
+        all += refused.withLock { $0 }.filter { $0.until > now && entries[$0.ties.id] == nil }.map(\.ties)
+        return KernelNeighbours(own, among: all)
     }
 
-    private func mostMemory() async throws -> ByteCount {
-        let left = try await node.pool.run { [memoryLeft] in try memoryLeft() }
-        let most = min((node.settings.memory?.bytes ?? .max) / 2, (left?.bytes ?? .max) / 4 * 3)
-        // In steps, so that the same group finds its boot template again.
-        return ByteCount((most >> 29) << 29)
+    /// Adds ``KernelSeat/writableVolumes``.
+    private func withWritableVolumes(_ chosen: KernelSeat, of machine: VirtualMachine) async throws -> KernelSeat {
+        var seat = chosen
+        for mount in machine.spec.declaredVolumes where mount.readOnly && machine.spec.kernelSharing != nil {
+            guard let id = mount.volumeID, seat.copiedVolumes[id] == nil else { continue }
+            if seat.kernel?.record.hasWritable(id) == true {
+                seat.writableVolumes.insert(id)
+            } else if try await volumes.needsWriter(id), try await !isOpenElsewhere(mount, machine, seat.kernel) {
+                seat.writableVolumes.insert(id)
+            }
+        }
+        return seat
     }
 
-    /// Reserves the kernel to join, if there is one. Returns false to wait.
-    private func choose(_ seat: inout KernelSeat, for own: KernelTies, in group: [KernelTies], isCopyGuest: Bool)
-        async throws -> Bool
+    private func isOpenElsewhere(_ mount: VolumeMount, _ machine: VirtualMachine, _ kernel: SharedKernel?) async throws
+        -> Bool
     {
-        var required: [(peer: KernelTies, kernel: SharedKernel?, what: String)] = []
-        var preferred: [KernelTies] = []
-        for peer in group {
-            var what: String?
-            if case .required(let shared) = own.tie(to: peer) { what = shared }
-            if isCopyGuest, what == nil { continue }
-            switch (try await whereabouts(of: peer.id), what) {
-            case (.nowhere, _), (.closed, nil): continue
-            case (.moving, _): return false
-            case (.closed(let reason, let remedy), let what?):
-                throw own.refusal("it shares \(what) with \(peer.name), which \(reason)", remedy)
-            case (.kernel(let kernel), let what?): required.append((peer, kernel, what))
-            case (.alone, let what?): required.append((peer, nil, what))
-            case (.kernel, nil), (.alone, nil): preferred.append(peer)
+        let volume = try await volumes.volume(mount)
+        for user in volume.spec.attachments.map(\.machine) where user != machine.metadata.id {
+            guard kernel == nil || kernels.kernel(of: user) !== kernel else { continue }
+            if try await ifFound({ try await machines.get(user) })?.status.mayUse(volume.metadata.id) == true {
+                return true
             }
         }
-        if let target = own.targets.subtracting(required.map(\.peer.id)).min() {
-            // After a reboot, all start at once.
-            if let machine = try await ifFound({ try await machines.get(target) }), machine.isRunningOrStarting {
-                return false
-            }
-            let name = group.first { $0.id == target }?.name ?? "a container that was removed or moved"
-            throw own.refusal("it joins a namespace of \(name), which is not running", "start that container first")
-        }
-        if let first = required.first,
-            let second = required.dropFirst().first(where: { $0.kernel == nil || $0.kernel !== first.kernel })
-        {
-            throw own.refusal(
-                "it shares \(first.what) with \(first.peer.name) and \(second.what) with \(second.peer.name), which run in two VMs",
-                "while it exists, stop \(second.peer.name) and the containers in its VM, and start them again; or use one container for each"
-            )
-        }
-        if let peer = required.first?.peer ?? preferred.first {
-            seat.kernel = try await kernels.reserve(kernelOf: peer.id)
-            return seat.kernel != nil
-        }
-        // The VMM that it has left still has its user and its console.
-        guard !isCopyGuest, let former = kernels.kernel(bootedBy: own.id) else { return true }
-        seat.kernel = former.reserve() ? former : nil
-        return seat.kernel != nil
+        return false
     }
 
-    private func whereabouts(of id: MachineID) async throws -> Whereabouts {
-        if let kernel = kernels.kernel(of: id) { return kernel.isOpen ? .kernel(kernel) : .moving }
-        // A start stores its handle before it clears `suspended`, and a suspend does the reverse.
-        let hadHandle = fileExists(node.layout.handle(id))
-        guard let machine = try await ifFound({ try await machines.get(id) }) else { return .nowhere }
-        let name = machine.metadata.name
-        if let suspended = machine.status.suspended {
-            let staysDown = suspended.template == nil && !machine.isRunningOrStarting
-            return staysDown ? .closed("is suspended", "resume it: covey vm resume \(name)") : .moving
-        }
-        guard hadHandle || fileExists(node.layout.handle(id)) else { return .nowhere }
-        if machine.status.phase == .unknown { return .closed("does not respond", "stop it: covey vm stop \(name)") }
-        if machine.spec.wanted == .paused { return .closed("is paused", "resume it: covey vm resume \(name)") }
-        guard machine.status.phase == .running, machine.isSteady else { return .moving }
-        guard machine.status.driver == .qemu else {
-            return .closed("does not run on QEMU", DriverName.changeToQEMU(name))
-        }
-        guard machine.status.shape?.freeSlots.isEmpty == false else {
-            return .closed("has no free hot-plug slot", "restart it with a kernel that has virtio_pci")
-        }
-        return .alone
-    }
-
-    private func warning(for own: KernelTies, among others: [KernelTies], in kernel: SharedKernel?) -> String? {
-        for other in others {
-            guard let path = own.commonWrites(with: other), kernel == nil || kernels.kernel(of: other.id) !== kernel,
+    private func warning(among neighbours: KernelNeighbours, in kernel: SharedKernel?) -> String? {
+        let own = neighbours.own
+        for other in neighbours.others {
+            let written = own.commonWrites(with: other)
+            guard let path = written ?? (own.follows(other) ? own.pathRead(from: other) : nil),
+                kernel == nil || kernels.kernel(of: other.id) !== kernel,
                 fileExists(node.layout.handle(other.id))
                     || starting.withLock({ $0.contains(other.id) }) && !own.mayShareKernel(with: other)
             else { continue }
-            let isVisible = other.machine.metadata.tenant == own.machine.metadata.tenant
-            return "\(isVisible ? "vm \(other.name)" : "another VM") also writes to \(path) from a kernel of its own: "
-                + "locks do not span them, so a database there can lose data"
+            let name = other.machine.metadata.tenant == own.machine.metadata.tenant ? "vm \(other.name)" : "another VM"
+            return written == nil
+                ? "\(name) writes to \(path) from a kernel of its own: locks and Unix sockets do not span them"
+                : "\(name) also writes to \(path) from a kernel of its own: "
+                    + "locks do not span them, so a database there can lose data"
         }
         return nil
     }
@@ -200,8 +180,12 @@ extension VirtualMachine {
 }
 
 extension KernelTies {
-    fileprivate func refusal(_ reason: String, _ remedy: String) -> CoveyError {
-        CoveyError(
-            .conflict, "vm \(name) cannot start: \(reason)", remedy: remedy, resource: ResourceReference("vm", name))
+    /// Whether it may be another attempt at the same container.
+    fileprivate func resembles(_ other: KernelTies) -> Bool {
+        func named(_ ties: KernelTies) -> Set<String> {
+            Set(ties.machine.spec.declaredVolumes.filter { !$0.anonymous }.map(\.volume))
+        }
+        return machine.metadata.tenant == other.machine.metadata.tenant && memory == other.memory
+            && named(self) == named(other) && paths == other.paths && targets == other.targets
     }
 }

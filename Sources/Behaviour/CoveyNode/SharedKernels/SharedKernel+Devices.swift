@@ -50,6 +50,28 @@ extension SharedKernel {
         await forget { $0.devices.removeAll(where: devices.contains) }
     }
 
+    /// Keeps a server for a member that did not start with it.
+    func addUser(_ member: KernelRecord.Member, to server: ShareLayout.Server) async throws {
+        try await changes.run(0) {
+            try await update { record in
+                guard record.members.contains(where: { $0.name == member.name }),
+                    let index = record.devices.firstIndex(where: { $0.server == server })
+                else { return }
+                record.devices[index].users.insert(member.name)
+                if member.isFirst { record.isAltered = true }
+            }
+        }
+    }
+
+    /// Opens a disk for writing that the members have only read so far.
+    func makeWritable(_ disk: DiskPlan) async throws {
+        let kind = KernelRecord.Device.Kind.disk(serial: disk.serial, readOnly: true)
+        guard let index = record.devices.firstIndex(where: { $0.kind == kind }) else { return }
+        if record.devices[index].users.contains(GuestMember.first) { try await update { $0.isAltered = true } }
+        try await vmm().devices.makeWritable(disk)
+        try await update { $0.devices[index].kind = .disk(serial: disk.serial, readOnly: false) }
+    }
+
     /// The shares that a VM can use while it has a reservation.
     func servers() async throws -> [ShareLayout.Server] {
         try await changes.run(0) { record.devices.compactMap(\.server) }

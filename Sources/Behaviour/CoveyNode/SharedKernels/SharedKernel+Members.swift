@@ -8,9 +8,11 @@ internal import Synchronization
 extension SharedKernel {
     /// Gives a run its devices, and starts its agent, which waits to be configured. On failure nothing of it is left.
     func join(_ plan: LaunchPlan, spec: MachineSpec, shares: ShareLayout) async throws -> MemberVMM {
+        // A copy guest stays for moments, and must not be refused.
         let member = KernelRecord.Member(
             machine: plan.machine, generation: plan.runGeneration,
-            name: "m\(plan.machine.tail(10))-\(plan.runGeneration)")
+            name: "m\(plan.machine.tail(10))-\(plan.runGeneration)",
+            memory: plan.runGeneration == CopyGuest.generation ? nil : spec.memory)
         do {
             try await changes.run(0) { try await admit(member, plan, spec, shares) }
         } catch {
@@ -31,7 +33,8 @@ extension SharedKernel {
         var disks = plan.disks
         disks[0].serial = member.name
         disks.remove(at: 1)
-        try checkRoom(for: plan, disks)
+        for index in disks.indices { disks[index].hasBarrier = disks[index].readOnly && record.size != nil }
+        try checkRoom(for: member, plan)
         var guest = GuestMember(named: member.name, spec)
         guest.disks = disks.dropFirst().map(\.serial)
         guest.interfaces = plan.interfaces.map(\.mac)
@@ -46,6 +49,10 @@ extension SharedKernel {
                 record.devices[index].users.insert(member.name)
             }
         }
+        do { try await limitMemory() } catch let error as CoveyError where error.code == .conflict {
+            // Its limit is still higher, from members that have left.
+        }
+        for disk in disks where !disk.readOnly { try await makeWritable(disk) }
         for disk in disks where !record.devices.contains(where: { $0.serial == disk.serial }) {
             try await add(
                 .disk(disk, limit: disk.readOnly ? nil : plan.diskLimit),
@@ -62,11 +69,11 @@ extension SharedKernel {
         try await keeper.run(.start(guest))
     }
 
-    private func checkRoom(for plan: LaunchPlan, _ disks: [DiskPlan]) throws {
+    private func checkRoom(for member: KernelRecord.Member, _ plan: LaunchPlan) throws {
         func refusal(_ reason: String) -> CoveyError {
             CoveyError(
                 .conflict, "vm \(plan.name) cannot join the VM that it shares a mount or namespace with: \(reason)",
-                remedy: "while it exists, stop the containers of that VM, and start them again")
+                remedy: "stop the containers of that VM, and start them again")
         }
         guard record.members.count < LaunchPlan.mostMembers else {
             throw CoveyError(
@@ -74,12 +81,7 @@ extension SharedKernel {
                 remedy: "stop some, or give them separate volumes and directories")
         }
         if record.hasPrivateMemory, !plan.shares.isEmpty { throw refusal("that VM cannot take a bind mount") }
-        for disk in disks where !disk.readOnly {
-            guard record.devices.contains(where: { $0.kind == .disk(serial: disk.serial, readOnly: true) }) else {
-                continue
-            }
-            throw refusal("that VM has one of its volumes read-only")
-        }
+        if let memory = member.memory, memory > record.freeMemory { throw refusal("that VM has no memory left") }
     }
 
     private func name(of machine: MachineID) throws -> String {

@@ -32,6 +32,7 @@ final class SharedKernel: Sendable {
     private let driver: any KernelSharingVMMDriver
     private let wake: @Sendable (MachineID) -> Void
     private let connecting = Turns<Int>()
+    private let limiting = Turns<Int>()
     private let state: Mutex<State>
 
     /// - Parameter wake: Is called for each member when the membership has changed.
@@ -71,7 +72,9 @@ final class SharedKernel: Sendable {
     }
 
     /// Starts the keeper beside the first member, and reserves the kernel. After a failure, call ``tidy()``.
-    func open(for first: GuestMember, in session: any GuestSession, controlSocket: String) async throws {
+    ///
+    /// - Parameter wakes: Whether its CPUs are paused. Its worker then pauses the member instead.
+    func open(for first: GuestMember, in session: any GuestSession, controlSocket: String, wakes: Bool) async throws {
         try await changes.run(0) {
             guard !isGone else { throw CoveyError(.unavailable, "the VM has stopped") }
             try await node.pool.run { [directory = node.layout.kernel(id), path = record.handle.controlSocket] in
@@ -79,6 +82,7 @@ final class SharedKernel: Sendable {
                 try makeFolder(directory)
                 try check("link", path) { link(controlSocket, path) }
             }
+            if wakes { try await vmm().resume() }
             try await add(.channels, as: .channels, for: "keeper")
             try await vmm().devices.addChannel(named: KeeperCommand.channel, socket: keeper.socket)
             try await session.perform(.shareKernel(first), within: KeeperLink.limit)
@@ -133,6 +137,16 @@ final class SharedKernel: Sendable {
             for member in state.record.members where event != .resumed || !member.isFrozen {
                 state.listeners[member.name]?.yield(event)
             }
+        }
+    }
+
+    /// Lets the VMM hold what its members may use. Errors: ``ErrorCode/conflict`` while it holds more.
+    func limitMemory() async throws {
+        try await limiting.run(0) {
+            let record = record
+            guard let size = record.size else { return }
+            try await supervisor.limitMemory(
+                of: record.handle.processName, to: driver.memoryLimit(for: record.usedMemory, of: size))
         }
     }
 

@@ -72,13 +72,24 @@ final class SharedKernels: Sendable {
         }
     }
 
-    /// The volumes that a VM's VMM has open for writing although the VM may only read them.
-    func writableVolumes(of id: MachineID, among volumes: [VolumeID]) async throws -> [VolumeID] {
-        if let kinds = kernel(of: id)?.record.devices.map(\.kind) {
-            return volumes.filter { kinds.contains(.disk(serial: $0.serial, readOnly: false)) }
+    func run(of id: MachineID) -> ActiveRun? { workers.callback?(id)?.run }
+
+    /// Whether a paused VM can be joined: its workload stays frozen if its CPUs run.
+    func canWake(_ id: MachineID) -> Bool {
+        run(of: id).map { $0.isFrozenForPause && $0.servingSession != nil } ?? false
+    }
+
+    /// Whether a VM's VMM writes to each of its volumes, given whether the VM does. Those that it has copies of are left out.
+    func volumesAsOpened(by id: MachineID, _ declared: [VolumeID: Bool]) async throws -> [VolumeID: Bool] {
+        let record = kernel(of: id)?.record
+        var mounts: RunMounts?
+        if let run = run(of: id) { mounts = try await RunMounts.read(id, run.generation, on: node) }
+        var volumes = declared.filter { mounts?.copiedVolumes?.contains($0.key) != true }
+        for volume in volumes.keys
+        where record?.hasWritable(volume) == true || mounts?.writableVolumes.contains(volume) == true {
+            volumes[volume] = true
         }
-        guard let run = workers.callback?(id)?.run else { return [] }
-        return Array(try await RunMounts.read(id, run.generation, on: node)?.writableVolumes ?? [])
+        return volumes
     }
 
     /// A run's part of a kernel; nil if it is in none. Errors: as ``VMMDriver/adopt(_:)``.
@@ -118,7 +129,7 @@ final class SharedKernels: Sendable {
         let handle = run.vmm.handle
         let socket = LaunchPlan.sharingSocket(in: node.layout.runFolder(id, run.generation))
         guard session.hello.abilities.contains(.sharedKernels), fileExists(socket),
-            var devices = try await node.pool.run({ [node] in try RunRecord.read(node.layout.runRecord(id)) })
+            var devices = try await RunRecord.read(of: id, on: node)
         else {
             if run.state.isGoingDown { return nil }
             throw CoveyError(.unsupported, "vm \(machine.metadata.name) cannot share its kernel", remedy: "restart it")
@@ -135,7 +146,8 @@ final class SharedKernels: Sendable {
             // A request is stored before its worker looks at the VMM. So it either shows here, or finds the VMM shared.
             if try await idle(id, run)?.status.shape == machine.status.shape {
                 try await kernel.open(
-                    for: GuestMember(named: GuestMember.first, machine.spec), in: session, controlSocket: socket)
+                    for: GuestMember(named: GuestMember.first, machine.spec), in: session, controlSocket: socket,
+                    wakes: machine.spec.wanted == .paused)
                 return kernel
             }
         } catch {
@@ -149,10 +161,11 @@ final class SharedKernels: Sendable {
     /// The VM, unless something else is about to use its VMM.
     private func idle(_ id: MachineID, _ run: ActiveRun) async throws -> VirtualMachine? {
         guard let machine = try await ifFound({ try await self.machines.get(id) }), machine.isSteady,
-            machine.spec.wanted == .running, node.leases.allows(.hotplug, on: .root(id))
+            machine.spec.wanted == (run.isFrozenForPause ? .paused : .running),
+            node.leases.allows(.hotplug, on: .root(id))
         else { return nil }
         let state = run.state
-        return state.isGoingDown || state.isSaving || state.isPaused ? nil : machine
+        return state.isGoingDown || state.isSaving || state.isPaused != run.isFrozenForPause ? nil : machine
     }
 
     private func membership(of handle: MachineHandle) -> (SharedKernel, KernelRecord.Member)? {

@@ -7,7 +7,17 @@ struct RunMounts: Hashable, Codable, Sendable {
     var shares = ShareLayout()
     /// As in ``KernelSeat``.
     var writableVolumes: Set<VolumeID> = []
+    /// Nil if there are none.
+    var copiedVolumes: Set<VolumeID>?
     var hasGroup = false
+
+    /// Whether the disk of a volume that the run only reads accepts writes.
+    func opensWritable(_ id: VolumeID) -> Bool { writableVolumes.contains(id) || copiedVolumes?.contains(id) == true }
+
+    /// A copy has a serial of its own, since its kernel may get the original too.
+    func serial(of id: VolumeID, in machine: MachineID) -> String {
+        copiedVolumes?.contains(id) == true ? "covey-\(machine.tail(6))-\(id.tail(7))" : id.serial
+    }
 
     func write(_ id: MachineID, _ generation: Int64, on node: NodeContext) async throws {
         try await node.pool.run {
@@ -24,5 +34,14 @@ struct RunMounts: Hashable, Codable, Sendable {
 
     private static func path(_ id: MachineID, _ generation: Int64, _ node: NodeContext) -> String {
         "\(node.layout.runFolder(id, generation))/mounts.json"
+    }
+}
+
+extension RunMounts {
+    init(_ seat: KernelSeat, shares: ShareLayout = ShareLayout()) {
+        self.shares = shares
+        writableVolumes = seat.writableVolumes
+        hasGroup = seat.hasGroup
+        if !seat.copiedVolumes.isEmpty { copiedVolumes = Set(seat.copiedVolumes.keys) }
     }
 }

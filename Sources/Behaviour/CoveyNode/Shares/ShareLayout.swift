@@ -99,17 +99,41 @@ struct ShareLayout: Hashable, Codable, Sendable {
     private mutating func addMounts(
         within folder: SharedFolder, _ source: ShareSource, of servers: [Server], _ spec: MachineSpec
     ) {
-        var own: [String] = spec.declaredVolumes.map(\.path) + spec.shares.map(\.path)
+        for server in servers where !server.folder.readOnly {
+            if let part = Self.part(of: folder, at: source.path, through: server, spec) { mounts.append(part) }
+        }
+    }
+
+    /// The mount of what a server has below a share; nil if it has nothing there, or the VM has covered that.
+    private static func part(of folder: SharedFolder, at real: String, through server: Server, _ spec: MachineSpec)
+        -> Mount?
+    {
+        guard let subpath = server.realPath?.subpath(below: real), !subpath.isEmpty else { return nil }
+        var own: [String] = spec.declaredVolumes.flatMap(spec.views).map(\.path) + spec.shares.map(\.path)
         own += spec.runtime?.tmpfs.map(\.path) ?? []
         let inner = own.filter { $0.subpath(below: folder.path)?.isEmpty == false }
-        for server in servers where !server.folder.readOnly {
-            guard let subpath = server.realPath?.subpath(below: source.path), !subpath.isEmpty else { continue }
-            var part = folder
-            part.hostPath = source.path + subpath
-            part.path = folder.path + subpath
-            if inner.contains(where: { part.path.subpath(below: $0) != nil }) { continue }
-            mounts.append(Mount(server, subpath: "", folder: part))
+        var part = folder
+        part.hostPath = real + subpath
+        part.path = folder.path + subpath
+        return inner.contains { part.path.subpath(below: $0) != nil } ? nil : Mount(server, subpath: "", folder: part)
+    }
+
+    /// What a run must mount again to reach the files that it reads through a writer's new server.
+    ///
+    /// - Parameter present: The servers of its kernel.
+    func remounts(through server: Server, among present: [Server], _ spec: MachineSpec) -> ShareLayout {
+        var layout = ShareLayout()
+        for mount in mounts where mount.folder.bind && server.folder.bind && mount.folder.uid == server.folder.uid {
+            guard let old = present.first(where: { $0.tag == mount.tag && $0.folder.readOnly }),
+                let real = old.realPath.map({ $0 + mount.subpath }), let root = server.realPath
+            else { continue }
+            if let subpath = real.subpath(below: root) {
+                layout.mounts.append(Mount(server, subpath: subpath, folder: mount.folder))
+            } else if let part = Self.part(of: mount.folder, at: real, through: server, spec) {
+                layout.mounts.append(part)
+            }
         }
+        return layout
     }
 
     var guestMounts: [GuestMount] {

@@ -2,6 +2,7 @@ internal import CoveyGuestProtocol
 internal import CoveyModel
 internal import CoveySystem
 internal import CoveyVMM
+internal import Logging
 
 /// The processes that serve VMs' shared directories.
 struct ShareServers: Sendable {
@@ -54,6 +55,32 @@ struct ShareServers: Sendable {
                 in: plan.runFolder)
         }
         for share in plan.shares { try await server.serve(share) }
+    }
+
+    /// Has the members that read what a newcomer writes reach it through the newcomer's servers, for common locks.
+    /// A member that does not respond keeps its mounts.
+    func remountReaders(in kernel: SharedKernel, for layout: ShareLayout) async {
+        let present = kernel.record.devices.compactMap(\.server)
+        for server in layout.servers where !server.folder.readOnly {
+            for member in kernel.record.members where !member.isFrozen {
+                do { try await remount(member, in: kernel, through: server, among: present) } catch {
+                    kernel.warn("a reader keeps its own locks", error)
+                }
+            }
+        }
+    }
+
+    private func remount(
+        _ member: KernelRecord.Member, in kernel: SharedKernel, through server: ShareLayout.Server,
+        among present: [ShareLayout.Server]
+    ) async throws {
+        guard let session = kernels.run(of: member.machine)?.servingSession, session.hello.abilities.contains(.room),
+            let layout = try await RunMounts.read(member.machine, member.generation, on: node)?.shares,
+            let spec = try await RunRecord.read(of: member.machine, on: node)?.spec
+        else { return }
+        let mounts = layout.remounts(through: server, among: present, spec).guestMounts
+        if !mounts.isEmpty { try await kernel.addUser(member, to: server) }
+        for mount in mounts { try await session.perform(.mountDisk(mount), within: .seconds(30)) }
     }
 
     /// Ends a run's servers, except those that other members of its kernel use.

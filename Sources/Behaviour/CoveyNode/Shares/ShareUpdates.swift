@@ -19,9 +19,11 @@ struct ShareUpdates: Sendable {
     }
 
     /// Runs until it is cancelled. Errors: why later changes will not reach the guest.
-    func run(for run: ActiveRun) async throws {
+    ///
+    /// - Parameter own: The servers of the run's mounts, whose changes its kernel knows.
+    func run(for run: ActiveRun, except own: Set<String>) async throws {
         guard mount.kind != .null else { return }
-        try await server.watch(mount.folder) { paths in
+        try await server.watch(mount.folder, except: own) { paths in
             if mount.kind == .copy {
                 if let request = try await copy() { try await send(request, to: run) }
                 return

@@ -33,6 +33,7 @@ struct SavedMemory: Sendable {
             runGeneration: plan.runGeneration, spec: machine.spec, tools: plan.disks[1].path, driver: handle.driver,
             vmmVersion: handle.vmmVersion, accelerator: plan.accelerator, processor: processor)
         record.template = template
+        if plan.room.bytes > 0 { record.room = plan.room }
         record.hostKernel = vm.settings.hostKernel
         // A restored store learns the devices of a newer run from here.
         record.shape = machine.status.shape
@@ -47,11 +48,11 @@ struct SavedMemory: Sendable {
     func checkSavable(_ machine: VirtualMachine, _ run: ActiveRun) async throws -> (any SavingVMM, RunRecord) {
         let name = machine.metadata.name
         let mounts = try await RunMounts.read(vm.id, run.generation, on: vm.node)
-        guard run.member == nil, mounts?.writableVolumes.isEmpty != false else {
+        guard run.member == nil, mounts?.writableVolumes.isEmpty != false, mounts?.copiedVolumes == nil else {
             throw CoveyError(
                 .unsupported,
-                "vm \(name) shares its kernel or a volume with other containers, so its memory cannot be saved",
-                remedy: "stop it instead, or remove the others and restart it")
+                "vm \(name) shares its kernel, or has filled, repaired or copied a read-only volume, so its memory "
+                    + "cannot be saved", remedy: "stop the containers that it shares with, and restart it")
         }
         guard let vmm = run.vmm as? any SavingVMM else {
             throw CoveyError(
@@ -129,7 +130,8 @@ struct SavedMemory: Sendable {
             // A VM that is restored in place has no other VM to share with.
             if !machine.isItsOwnOrigin,
                 let memory = try await snapshots.memories.load(
-                    template, source, size: ByteCount(size), driver: record.driver, verify: { _ = try source.read($0) })
+                    template, source, size: ByteCount(size), room: record.room ?? ByteCount(0), driver: record.driver,
+                    verify: { _ = try source.read($0) })
             {
                 try record.replaceVolumes(withThoseOf: machine)
                 return KeptRun(source, record, memory, state: source.devices, template: template)

@@ -34,7 +34,7 @@ final class SharedMemories: Sendable {
     /// Loads saved memory unless it is loaded, and writes its device state beside it. Nil if the driver cannot share it.
     /// Errors: those of `verify`, which may block; ``ErrorCode/exhausted``.
     func load(
-        _ template: TemplateID, _ kept: KeptMemory, size: ByteCount, driver: DriverName,
+        _ template: TemplateID, _ kept: KeptMemory, size: ByteCount, room: ByteCount, driver: DriverName,
         verify: @escaping @Sendable (Cancellation) throws -> Void = { _ in }
     ) async throws -> SharedDescriptor? {
         guard let driver = try drivers.named(driver) as? any SharingVMMDriver else { return nil }
@@ -49,7 +49,8 @@ final class SharedMemories: Sendable {
                     SharedDescriptor(try openFile(temporary, [.readWrite, .create, .exclusive]))
                 )
             }
-            guard let memory = try await driver.makeTemplate(of: state, memory: size, devices: devices) else {
+            guard let memory = try await driver.makeTemplate(of: state, memory: size, room: room, devices: devices)
+            else {
                 return nil
             }
             try await node.pool.run { _ = try check("rename", kept.devices) { rename(temporary, kept.devices) } }

@@ -177,7 +177,7 @@ package struct SnapshotTransfer: Sendable {
             }
             let adopted = try run.adopted(content, volumes, state: try FileFacts("\(folder)/state").size)
             // Machines that begin with memory have the size that it is of, whatever they are to be.
-            if let excess = settings.excess(of: adopted.spec) ?? adopted.unpermittedDriver {
+            if let excess = settings.excess(of: adopted) ?? adopted.unpermittedDriver {
                 try kept.remove()
                 return (nil, excess)
             }
@@ -215,11 +215,14 @@ package struct SnapshotTransfer: Sendable {
 
 extension NodeSettings {
     /// Why a machine is too large for this host; nil where it is not.
-    fileprivate func excess(of spec: MachineSpec) -> CoveyError? {
-        guard spec.cpus > cpus ?? spec.cpus || spec.memory > memory ?? spec.memory else { return nil }
+    fileprivate func excess(of run: RunRecord) -> CoveyError? {
+        let spec = run.spec
+        // Room is not used, and can make a VM up to twice as large as its host.
+        let needed = run.room == nil ? spec.memory : max(run.ownMemory, ByteCount(spec.memory.bytes / 3))
+        guard spec.cpus > cpus ?? spec.cpus || needed > memory ?? needed else { return nil }
         return CoveyError(
             .unsupported,
-            "the snapshot needs \(spec.cpus) CPUs and \(spec.memory.rounded) of memory, more than this host "
+            "the snapshot needs \(spec.cpus) CPUs and \(needed.rounded) of memory, more than this host "
                 + "has; only the disk was imported")
     }
 }
@@ -251,7 +254,9 @@ extension RunRecord {
             throw CoveyError(
                 .corrupt, "the memory in the snapshot file refers to volumes that the snapshot does not have")
         }
-        guard (1...1024).contains(spec.cpus), (1...(1 << 40)).contains(spec.memory.bytes) else {
+        guard (1...1024).contains(spec.cpus), (1...(1 << 40)).contains(spec.memory.bytes),
+            (0..<spec.memory.bytes).contains(room?.bytes ?? 0)
+        else {
             throw CoveyError(.corrupt, "the memory in the snapshot file has an invalid CPU count or size")
         }
         // Devices take far less beside the memory. A larger file is holes, which cost whoever reads them hours.

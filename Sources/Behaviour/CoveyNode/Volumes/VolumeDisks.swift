@@ -34,6 +34,12 @@ final class VolumeDisks: Sendable {
         !node.leases.allows(mount.readOnly ? .idleCopy : .start, on: .volume(volume.metadata.id))
     }
 
+    /// Whether a volume must be written to before a container can read it: to be seeded, or to have its journal replayed.
+    func needsWriter(_ id: VolumeID) async throws -> Bool {
+        guard let stored = try await ifFound({ [library] in try await library.volume(id) }) else { return false }
+        return stored.isUnused || stored.needsRecovery
+    }
+
     /// Whether all of a VM's volumes are usable. Errors: ``ErrorCode/notFound``, ``ErrorCode/conflict`` if one never is.
     func availability(for machine: VirtualMachine) async throws -> Availability {
         for mount in machine.spec.volumes where !mount.leaving {
@@ -89,16 +95,29 @@ final class VolumeDisks: Sendable {
     }
 
     /// The mounts of the scratch disk and the attached volumes.
-    func guestMounts(of machine: VirtualMachine, attached: [VolumeID]) async throws -> [GuestMount] {
+    func guestMounts(of machine: VirtualMachine, attached: [VolumeID], _ opened: RunMounts) async throws -> [GuestMount]
+    {
         var mounts: [GuestMount] = []
         if let scratch = machine.spec.scratch {
             mounts.append(
                 GuestMount(serial: GuestMount.scratchSerial, path: scratch.path, content: .ext4, readOnly: false))
         }
         for mount in machine.spec.volumes where mount.volumeID.map(attached.contains) == true {
-            var guest = GuestMount(mount, of: try await volume(mount))
+            let volume = try await volume(mount)
+            var guest = GuestMount(mount, of: volume)
+            guest.serial = opened.serial(of: volume.metadata.id, in: machine.metadata.id)
             guest.seedsWhenEmpty = machine.spec.kernelSharing != nil
-            mounts.append(guest)
+            guest.isDiskWritable = !mount.readOnly || opened.opensWritable(volume.metadata.id)
+            if let options = volume.metadata.labels[Volume.tmpfsLabel] {
+                guest.content = .memory
+                guest.options = options.split(separator: ",").map(String.init)
+            }
+            for view in machine.spec.views(of: mount) {
+                guest.path = view.path
+                guest.subpath = view.subpath
+                guest.readOnly = view.readOnly
+                mounts.append(guest)
+            }
         }
         return mounts
     }

@@ -27,6 +27,7 @@ package struct ComposeCheck: Sendable {
         }
         let services = section("services").map { ComposeService(name: $0.key, keys: $0.value.members) }
         let architecture = try await client.nodes.local().status.architecture
+        let groups = ComposeGroups(services, volumes: project["volumes"]?.members ?? [:])
         var found: [Finding] = []
         for service in services {
             for request in service.requests {
@@ -42,10 +43,7 @@ package struct ComposeCheck: Sendable {
                 try architecture.check(platform: service.keys["platform"]?.text)
                 return []
             }
-            let peers = services.filter { $0.name != service.name && service.sharesKernel(with: $0) }.map(\.name)
-            guard !peers.isEmpty else { continue }
-            let text =
-                "it runs in one VM with \(peers.joined(separator: ", ")), and cannot be forked or migrated meanwhile"
+            guard let text = groups.prediction(for: service) else { continue }
             found.append(Finding(key: "services.\(service.name)", verdict: .differs, message: text))
         }
         for (name, network) in section("networks") where network["external"] != .bool(true) {
@@ -56,8 +54,11 @@ package struct ComposeCheck: Sendable {
         }
         for (name, volume) in section("volumes") where volume["external"] != .bool(true) {
             found += try await check("volumes.\(name)") {
-                try VolumeRoutes.check(driver: Fields(volume), name: "driver", options: "driver_opts")
-                return []
+                let options = try VolumeOptions(Fields(volume), name: "driver", options: "driver_opts")
+                guard case .tmpfs(let flags) = options.kind, flags.contains(where: { $0.hasPrefix("size=") }) else {
+                    return []
+                }
+                return ["its size is not enforced: what a container writes to it counts against that one's memory"]
             }
         }
         return found

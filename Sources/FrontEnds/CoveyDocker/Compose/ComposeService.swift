@@ -9,7 +9,7 @@ struct ComposeService {
         "cgroup_parent": "CgroupParent",
         "cpu_count": "CpuCount", "cpu_percent": "CpuPercent", "cpu_rt_period": "CpuRealtimePeriod",
         "cpu_rt_runtime": "CpuRealtimeRuntime", "cpu_shares": "CpuShares", "cpuset": "CpusetCpus",
-        "device_cgroup_rules": "DeviceCgroupRules", "devices": "Devices", "dns": "Dns", "dns_opt": "DnsOptions",
+        "device_cgroup_rules": "DeviceCgroupRules", "dns": "Dns", "dns_opt": "DnsOptions",
         "dns_search": "DnsSearch", "extra_hosts": "ExtraHosts", "gpus": "DeviceRequests", "isolation": "Isolation",
         "mem_reservation": "MemoryReservation", "mem_swappiness": "MemorySwappiness", "memswap_limit": "MemorySwap",
         "oom_kill_disable": "OomKillDisable", "oom_score_adj": "OomScoreAdj", "pids_limit": "PidsLimit",
@@ -31,35 +31,10 @@ struct ComposeService {
     var requests: [(key: String, parts: [JSONValue], whole: JSONValue?)] {
         keys.sorted { $0.key < $1.key }.compactMap { key, value in
             guard let whole = Self.request(key, value) else { return nil }
-            guard ["volumes", "ports"].contains(key), let items = value.elements else { return (key, [whole], nil) }
-            return (key, items.compactMap { Self.request(key, .array([$0])) }, whole)
-        }
-    }
-
-    /// Its volumes by name and its bind mounts by path, and whether it writes to each.
-    var mounts: [(source: String, writes: Bool)] {
-        (keys["volumes"]?.elements ?? []).compactMap { mount in
-            guard let source = mount["source"]?.text, !source.hasSuffix("docker.sock"), !source.hasPrefix("/dev/")
-            else { return nil }
-            return (source, mount["read_only"] != .bool(true))
-        }
-    }
-
-    /// The services whose namespaces or volumes it takes.
-    var joined: [String] {
-        let modes = ["network_mode", "ipc", "pid"].compactMap { keys[$0]?.text }.filter { $0.hasPrefix("service:") }
-        return modes.compactMap { $0.halves(":").value }
-            + (keys["volumes_from"]?.elements ?? []).compactMap { $0.text?.halves(":").name }
-    }
-
-    func sharesKernel(with other: ComposeService) -> Bool {
-        if joined.contains(other.name) || other.joined.contains(name) { return true }
-        return mounts.contains { own in
-            other.mounts.contains { theirs in
-                if own.source == theirs.source { return own.writes || theirs.writes }
-                return own.writes && theirs.writes
-                    && (own.source.hasPrefix("\(theirs.source)/") || theirs.source.hasPrefix("\(own.source)/"))
+            guard ["volumes", "ports", "devices"].contains(key), let items = value.elements else {
+                return (key, [whole], nil)
             }
+            return (key, items.compactMap { Self.request(key, .array([$0])) }, whole)
         }
     }
 
@@ -72,6 +47,7 @@ struct ComposeService {
             return host(field, value.text.map { .string($0.replacing("service:", with: "container:")) } ?? value)
         }
         switch key {
+        case "devices": return host("Devices", .array((value.elements ?? []).map(device)))
         case "volumes": return host("Mounts", .array((value.elements ?? []).map(mount)))
         case "ports":
             let bindings = Dictionary(grouping: value.elements ?? []) {
@@ -95,6 +71,14 @@ struct ComposeService {
             return ["NetworkingConfig": ["EndpointsConfig": .object(endpoints)]]
         default: return nil
         }
+    }
+
+    /// Older versions of Compose print `SOURCE[:TARGET[:PERMISSIONS]]`.
+    private static func device(_ item: JSONValue) -> JSONValue {
+        let parts = item.text?.split(separator: ":").map { JSONValue.string(String($0)) } ?? []
+        return .fields([
+            "PathOnHost": item["source"] ?? parts.first, "PathInContainer": item["target"] ?? parts.dropFirst().first,
+        ])
     }
 
     private static func mount(_ item: JSONValue) -> JSONValue {

@@ -53,6 +53,9 @@ extension Container {
         ])
     }
 
+    /// Whether its host name is among its aliases only because DNS has to answer it.
+    private var addsHostname: Bool { saved["AddsHostname"] != nil }
+
     private var arguments: [String] { machine.spec.program?.arguments ?? [] }
 
     private var fullHostConfig: JSONValue {
@@ -98,18 +101,21 @@ extension Container {
 
     private var mounts: [JSONValue] {
         let spec = machine.spec
-        let volumes = spec.declaredVolumes.map {
-            JSONValue.fields([
-                "Type": "volume", "Name": $0.volume, "Source": $0.volume, "Destination": $0.path, "Driver": "local",
-                "RW": !$0.readOnly,
+        func volume(_ name: String, at path: String, readOnly: Bool) -> JSONValue {
+            .fields([
+                "Type": "volume", "Name": name, "Source": name, "Destination": path, "Driver": "local", "RW": !readOnly,
             ])
         }
+        let volumes = spec.declaredVolumes.flatMap { mount in
+            spec.views(of: mount).map { volume(mount.volume, at: $0.path, readOnly: $0.readOnly) }
+        }
         return volumes
-            + spec.shares.map {
-                .fields([
-                    "Type": "bind", "Source": $0.hostPath, "Destination": $0.path, "RW": !$0.readOnly,
-                    "Propagation": "rprivate",
-                ])
+            + spec.shares.map { share in
+                boundVolumes[share.path].map { volume($0, at: share.path, readOnly: share.readOnly) }
+                    ?? .fields([
+                        "Type": "bind", "Source": share.hostPath, "Destination": share.path, "RW": !share.readOnly,
+                        "Propagation": "rprivate",
+                    ])
             }
     }
 
@@ -130,7 +136,8 @@ extension Container {
             let (four, six) = (attachment.address?.description ?? "", attachment.address6?.description ?? "")
             endpoints[network.dockerName] = .fields([
                 "NetworkID": network.metadata.id.docker, "EndpointID": id, "DriverOpts": JSONValue.null,
-                "Aliases": attachment.aliases.unlessEmpty,
+                "Aliases": attachment.aliases.filter { $0 != machine.spec.runtime?.hostname || !addsHostname }
+                    .unlessEmpty,
                 "DNSNames": [name] + attachment.aliases,
                 "IPAddress": four, "IPPrefixLen": Int(network.spec.block.length), "Gateway": "\(network.spec.gateway)",
                 "GlobalIPv6Address": six,

@@ -36,6 +36,8 @@ struct Container: Sendable {
         }
         return addsKernelMemory ? memory.withoutGuestKernel : memory
     }
+    /// The names of its volumes that stand for host directories, by their mount points.
+    var boundVolumes: [String: String] { saved["BoundVolumes"]?.members.compactMapValues(\.text) ?? [:] }
     var hasTerminal: Bool { machine.spec.program?.terminal ?? false }
 
     var labels: [String: String] {

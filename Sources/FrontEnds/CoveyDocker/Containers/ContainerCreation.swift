@@ -18,9 +18,7 @@ struct ContainerCreation {
         let body = try await call.body()
         let image = try await call.image(body.text("Image") ?? "").record
         try call.checkPlatform(image.spec.architecture)
-        var request = try ContainerRequest(
-            body, image: image.status.configuration, named: image.metadata.name, id: image.dockerID,
-            settings: call.server.settings, inheriting: await inherited(by: body))
+        var request = try await translate(body, image)
         try await joinNamespaces(&request)
         if case .guest = call.caller, request.vm.runtimeOptions.reachesHost {
             request.vm.runtimeOptions.reachesHost = false
@@ -31,6 +29,10 @@ struct ContainerCreation {
         for link in Set(request.links).sorted() { try await add(link: link, to: &request.vm) }
         try await checkName(request.vm.name)
         try await createDirectories(request)
+        for (name, options) in request.volumeOptions where !options.given.isEmpty {
+            _ = try await call.provideVolume(
+                name, labels: request.steps.volumeLabels[name] ?? [dockerLabel: ""], options)
+        }
         let created = try await client.machines.create(request.vm, steps: request.steps)
         let id = created.subject.metadata.id
         if request.vm.runtime?.dockerSocket != nil { call.server.guests.serve(id) }
@@ -40,11 +42,28 @@ struct ContainerCreation {
             }
             if let warning = try await warning(aboutPortsOf: machine) { request.warnings.append(warning) }
             request.warnings += try await client.machines.lockWarnings(for: machine)
+            request.warnings += try await client.machines.copyWarnings(for: machine)
         } catch {
             try await call.delete(created.subject, force: true, volumes: true)
             throw error
         }
         try await call.reply(fields: ["Id": id.docker, "Warnings": request.warnings], status: .created)
+    }
+
+    /// A request is translated again if the options of a volume that it names make that something else than a disk.
+    private func translate(_ body: Fields, _ image: Image) async throws -> ContainerRequest {
+        let inherited = try await inherited(by: body)
+        func request(with volumes: [String: VolumeOptions]) throws -> ContainerRequest {
+            try ContainerRequest(
+                body, image: image.status.configuration, named: image.metadata.name, id: image.dockerID,
+                settings: call.server.settings, inheriting: inherited, volumes: volumes)
+        }
+        let plain = try request(with: [:])
+        var existing: [String: VolumeOptions] = [:]
+        for name in Set(plain.vm.volumes.map(\.volume) + plain.boundVolumes.values) where !name.isEmpty {
+            existing[name] = try await call.options(ofVolume: name)
+        }
+        return existing.isEmpty ? plain : try request(with: existing)
     }
 
     /// Clients look for published ports on the host of their socket.

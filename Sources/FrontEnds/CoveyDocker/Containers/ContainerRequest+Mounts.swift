@@ -6,7 +6,12 @@ extension ContainerRequest {
     private static let kernelDirectories = [
         ("/dev", "the VM has its own devices, with FUSE, TUN and loop devices"),
         ("/sys", "the VM has its own, with writable cgroups"), ("/proc", "the VM has its own"),
-        ("/lib/modules", "the VM has the modules of its own kernel there"),
+    ]
+    /// What a container has at these paths, in place of a bind mount.
+    private static let provided = [
+        ("/dev/shm", "its own, which can hold all of its memory"),
+        ("/sys/fs/cgroup", "its own cgroup, which it can write to"),
+        ("/lib/modules", "the modules of its own kernel"), ("/usr/lib/modules", "the modules of its own kernel"),
     ]
 
     /// Clients may name one path in several fields; the first counts.
@@ -33,7 +38,9 @@ extension ContainerRequest {
         }
         for (other, readOnly) in inherited {
             for mount in other.declaredVolumes {
-                add(volume: mount.volume, at: mount.path, readOnly: readOnly || mount.readOnly)
+                for view in other.views(of: mount) {
+                    try add(volume: mount.volume, view.subpath, at: view.path, readOnly: readOnly || view.readOnly)
+                }
             }
             for share in other.shares {
                 try add(
@@ -43,7 +50,7 @@ extension ContainerRequest {
         }
         // A volume cannot cover /run, where the guest agent keeps its files.
         for path in try body.keys("Volumes") + image.volumes where Self.clean(path) != "/run" {
-            add(volume: "", at: path, readOnly: false)
+            try add(volume: "", at: path, readOnly: false)
         }
     }
 
@@ -59,11 +66,16 @@ extension ContainerRequest {
             try add(share: source, at: path, readOnly: readOnly, creates: options.flag("CreateMountpoint"), sockets)
         case "volume":
             let options = try mount.object("VolumeOptions")
-            try options.refuse("Subpath", because: "mount the whole volume")
-            try VolumeRoutes.check(driver: options.object("DriverConfig"), name: "Name", options: "Options")
+            let driver = try VolumeOptions(options.object("DriverConfig"), name: "Name", options: "Options")
+            let subpath = try options.text("Subpath").map(Self.clean).flatMap { $0 == "/" ? nil : $0 } ?? ""
+            guard subpath.isEmpty || !source.isEmpty, !subpath.split(separator: "/").contains("..") else {
+                throw CoveyError(.invalid, "a subpath must be within a named volume", remedy: "name one, and omit ..")
+            }
+            if !driver.given.isEmpty, volumeOptions[source] == nil { volumeOptions[source] = driver }
             if try options.flag("NoCopy") { try check(option: "nocopy") }
             steps.volumeLabels[source] = try options.markedLabels()
-            add(volume: source, at: path, readOnly: readOnly)
+            try add(volume: source, subpath, at: path, readOnly: readOnly)
+            volumeOptions[""] = nil
         case "tmpfs":
             let options = try mount.object("TmpfsOptions")
             let words = try [
@@ -80,13 +92,13 @@ extension ContainerRequest {
         guard parts.count <= 3, !parts.prefix(2).contains("") else {
             throw CoveyError(.invalid, "invalid volume specification: '\(bind)'")
         }
-        guard parts.count > 1 else { return add(volume: "", at: bind, readOnly: false) }
+        guard parts.count > 1 else { return try add(volume: "", at: bind, readOnly: false) }
         let options = parts.dropFirst(2).flatMap { $0.split(separator: ",") }.map(String.init)
         for option in options { try check(option: option) }
         if bind.hasPrefix("/") {
             try add(share: parts[0], at: parts[1], readOnly: options.contains("ro"), creates: true, sockets)
         } else {
-            add(volume: parts[0], at: parts[1], readOnly: options.contains("ro"))
+            try add(volume: parts[0], at: parts[1], readOnly: options.contains("ro"))
         }
     }
 
@@ -105,8 +117,11 @@ extension ContainerRequest {
             vm.runtimeOptions.dockerSocket = Self.clean(path)
             return
         }
-        if Self.clean(path) == "/dev/shm" {
-            return warnings.append("the host's /dev/shm is not mounted: the container has its own, of half its memory")
+        if Self.clean(source) == Self.clean(path), HostOptions.isProvided(device: Self.clean(path)) { return }
+        for (directory, own) in Self.provided where "\(Self.clean(path))/".hasPrefix("\(directory)/") {
+            // A file of the user's in these would be missed.
+            guard Self.clean(path) == directory || directory.hasSuffix("modules") else { continue }
+            return warnings.append("the host's \(source) is not mounted: the container has \(own)")
         }
         if let (directory, alternative) = Self.kernelDirectories.first(where: {
             "\(Self.clean(path))/".hasPrefix("\($0.0)/")
@@ -119,15 +134,36 @@ extension ContainerRequest {
         if creates { directories.append(source) }
     }
 
-    private mutating func add(volume: String, at path: String, readOnly: Bool) {
-        if !isMounted(path) {
-            if steps.volumeLabels[volume] == nil { steps.volumeLabels[volume] = [dockerLabel: ""] }
-            vm.volumes.append(VolumeMount(volume: volume, path: Self.clean(path), readOnly: readOnly))
+    private mutating func add(volume: String, _ subpath: String = "", at path: String, readOnly: Bool) throws {
+        guard !isMounted(path) else { return }
+        let path = Self.clean(path)
+        if case .bind(let directory, let isReadOnly)? = volumeOptions[volume]?.kind {
+            if !volume.isEmpty { boundVolumes[path] = volume }
+            return try add(share: directory + subpath, at: path, readOnly: readOnly || isReadOnly, creates: false, [])
         }
+        if volume.isEmpty, case .tmpfs(let flags)? = volumeOptions[volume]?.kind {
+            return vm.runtimeOptions.tmpfs.append(TmpfsMount(path: path, options: ["exec"] + flags))
+        }
+        if steps.volumeLabels[volume] == nil { steps.volumeLabels[volume] = [dockerLabel: ""] }
+        var view = VolumeView(mount: path, subpath: subpath, path: path, readOnly: readOnly)
+        guard !volume.isEmpty, let index = vm.volumes.firstIndex(where: { $0.volume == volume }) else {
+            vm.volumes.append(VolumeMount(volume: volume, path: path, readOnly: readOnly))
+            if !subpath.isEmpty { vm.runtimeOptions.volumeViews.append(view) }
+            return
+        }
+        let first = vm.volumes[index]
+        if !vm.runtimeOptions.volumeViews.contains(where: { $0.mount == first.path }) {
+            vm.runtimeOptions.volumeViews.append(
+                VolumeView(mount: first.path, path: first.path, readOnly: first.readOnly))
+        }
+        view.mount = first.path
+        vm.runtimeOptions.volumeViews.append(view)
+        vm.volumes[index].readOnly = first.readOnly && readOnly
     }
 
     private func isMounted(_ path: String) -> Bool {
-        let paths: [String] = vm.volumes.map(\.path) + vm.shares.map(\.path) + vm.runtimeOptions.tmpfs.map(\.path)
+        var paths: [String] = vm.volumes.map(\.path) + vm.shares.map(\.path) + vm.runtimeOptions.tmpfs.map(\.path)
+        paths += vm.runtimeOptions.volumeViews.map(\.path)
         return paths.contains(Self.clean(path)) || vm.runtime?.dockerSocket == Self.clean(path)
     }
 

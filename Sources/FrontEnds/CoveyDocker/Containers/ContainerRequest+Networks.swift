@@ -34,6 +34,9 @@ extension ContainerRequest {
             try NetworkAttachment($0, endpoint: endpoints.object($0))
         }
         if let mac = try body.text("MacAddress") { attachments[0].mac = try parsed(mac, "MacAddress", MACAddress.init) }
+        for index in attachments.indices where attachments[index].answer(to: vm.runtimeOptions.hostname) {
+            addsHostname = true
+        }
         links = try host.texts("Links") + names.flatMap { try endpoints.object($0).texts("Links") }
         if host.given["Links"] != nil { warnings.append("Links add host names, but no environment variables") }
         // Nil also works on a host without networking.
@@ -92,6 +95,16 @@ extension NetworkAttachment {
         address6 = try addresses.text("IPv6Address").map { try parsed($0, "IPv6Address", IPv6Address.init) }
         mac = try endpoint.text("MacAddress").map { try parsed($0, "MacAddress", MACAddress.init) }
         aliases = try endpoint.texts("Aliases")
+    }
+
+    /// Makes a container's host name an alias, as Docker does on all networks but its default one. Returns whether it did.
+    @discardableResult
+    mutating func answer(to hostname: String?) -> Bool {
+        guard let hostname, ![NetworkRoutes.bridge, "default"].contains(network), !aliases.contains(hostname),
+            aliases.count < 32, DomainName.isValid("\(hostname).vm")
+        else { return false }
+        aliases.append(hostname)
+        return true
     }
 }
 

@@ -16,12 +16,21 @@ struct ContainerRequest {
     var directories: [String] = []
     /// `CONTAINER[:ALIAS]`.
     var links: [String] = []
+    /// The options of named volumes: those that exist, and those that the request gives for creating them.
+    var volumeOptions: [String: VolumeOptions]
+    /// See ``Container/boundVolumes``.
+    var boundVolumes: [String: String] = [:]
+    /// Whether the host name was added to the aliases.
+    var addsHostname = false
 
-    /// - Parameter inherited: The containers of `VolumesFrom`, and whether their mounts are to be read-only.
+    /// - Parameters:
+    ///   - inherited: The containers of `VolumesFrom`, and whether their mounts are to be read-only.
+    ///   - volumes: The options of the volumes that exist.
     init(
         _ body: Fields, image: ImageConfiguration, named name: String, id: String, settings: DockerSettings,
-        inheriting inherited: [(MachineSpec, readOnly: Bool)] = []
+        inheriting inherited: [(MachineSpec, readOnly: Bool)] = [], volumes: [String: VolumeOptions] = [:]
     ) throws {
+        volumeOptions = volumes
         self.body = body
         self.image = image
         host = try body.object("HostConfig")
@@ -30,7 +39,7 @@ struct ContainerRequest {
         (vm.noStart, vm.claimsAtStart, vm.forksVolumes, vm.labels) = (true, true, true, try body.markedLabels())
         steps.importsKernel = true
         vm.runtimeOptions.kernelSharing = KernelSharing()
-        try addNamespace(\.ipc, "IpcMode", own: ["private", "shareable"], "raise --shm-size")
+        try addNamespace(\.ipc, "IpcMode", own: ["private", "shareable", "host"], "raise --shm-size")
         try addNamespace(\.pid, "PidMode", own: [], "run the program on the host")
         try addResources(memory: settings.memory)
         try addLifecycle()
@@ -163,7 +172,8 @@ struct ContainerRequest {
         ])
         let saved = JSONValue.fields([
             "Config": merged, "HostConfig": host.given, "Image": imageID, "EntrypointLength": entrypoint.count,
-            "AddsKernelMemory": true,
+            "AddsKernelMemory": true, "BoundVolumes": boundVolumes.unlessEmpty,
+            "AddsHostname": addsHostname ? true : nil,
         ])
         vm.annotations = [Container.annotation: try saved.encoded()]
     }

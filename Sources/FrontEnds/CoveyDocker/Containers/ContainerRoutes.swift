@@ -30,7 +30,9 @@ enum ContainerRoutes {
         let networks = machine.spec.networks.flatMap {
             [$0.network == "default" ? NetworkRoutes.bridge : $0.network, $0.networkID?.docker]
         }
-        let volumes = machine.spec.declaredVolumes.flatMap { [$0.volume, $0.path] }
+        let volumes =
+            machine.spec.declaredVolumes.flatMap { [$0.volume] + machine.spec.views(of: $0).map(\.path) }
+            + container.boundVolumes.flatMap { [$0, $1] }
         return try [
             filters.allows(labels: container.labels, created: machine.metadata.createdAt),
             filters.allows(name: container.name),

@@ -8,9 +8,9 @@ enum HostOptions {
         "LogConfig", "Memory",
         "Mounts", "NanoCpus", "NetworkMode", "PortBindings", "PublishAllPorts", "ReadonlyRootfs", "RestartPolicy",
         "ShmSize", "StorageOpt", "Sysctls", "Tmpfs", "Ulimits", "Dns", "DnsOptions", "DnsSearch", "GroupAdd",
-        "VolumesFrom", "IpcMode", "PidMode",
+        "VolumesFrom", "IpcMode", "PidMode", "Devices",
         // Root has every right inside its VM.
-        "CapAdd", "Privileged",
+        "CapAdd", "Privileged", "DeviceCgroupRules",
     ]
 
     /// Values that ask for what a VM has anyway.
@@ -18,20 +18,21 @@ enum HostOptions {
         "CgroupnsMode": ["private"], "Isolation": ["default"],
         "MemorySwap": [.integer(-1)],
         "MemorySwappiness": [.integer(-1)], "PidsLimit": [.integer(-1)], "Runtime": ["runc", "covey"],
-        "VolumeDriver": ["local"],
+        "VolumeDriver": ["local"], "UsernsMode": ["host"],
     ]
 
     private static let warned = table([
         "BlkioWeight CpuShares CpusetCpus CpusetMems KernelMemoryTCP MemoryReservation MemorySwap MemorySwappiness OomKillDisable OomScoreAdj PidsLimit":
             "a VM is limited by --cpus and --memory",
+        "CgroupnsMode": "a container sees its own cgroup, which it can write to",
         "CapDrop MaskedPaths ReadonlyPaths SecurityOpt":
             "the VM is the boundary; drop privileges inside it with --user",
     ])
 
     private static let refused = table([
-        "Cgroup CgroupParent CgroupnsMode UTSMode UsernsMode":
+        "Cgroup CgroupParent UTSMode":
             "a container does not run in the host's kernel; omit the option, or run the program on the host",
-        "DeviceCgroupRules DeviceRequests Devices":
+        "DeviceRequests":
             "a VM has its own /dev, with FUSE, TUN and loop devices; omit the option",
         "BlkioDeviceReadBps BlkioDeviceReadIOps BlkioDeviceWriteBps BlkioDeviceWriteIOps":
             "use covey vm set --disk-limit",
@@ -48,6 +49,13 @@ enum HostOptions {
             }
             warnings.append("\(key) has no effect: \(reason)")
         }
+        if try host.text("IpcMode") == "host" {
+            warnings.append("the host's IPC namespace is not joined: the container has its own, with a large /dev/shm")
+        }
+        for device in try host.objects("Devices") {
+            let source = try device.text("PathOnHost") ?? ""
+            try check(device: source, at: device.text("PathInContainer") ?? source)
+        }
         let log = try host.object("LogConfig")
         let driver = try log.text("Type") ?? "json-file"
         guard ["json-file", "local", "none"].contains(driver) else {
@@ -57,6 +65,23 @@ enum HostOptions {
             warnings.append("LogConfig has no effect: Covey keeps and limits the output")
         }
         return warnings
+    }
+
+    /// Whether every VM has a device, or a directory of devices.
+    static func isProvided(device path: String) -> Bool {
+        let names = "net net/tun fuse kmsg null zero full random urandom tty loop-control".split(separator: " ")
+        return (names.map(String.init) + (0..<8).map { "loop\($0)" }).contains { path == "/dev/\($0)" }
+    }
+
+    private static func check(device source: String, at path: String) throws {
+        guard isProvided(device: source) else {
+            throw CoveyError.refusing(
+                "the host's device \(source)", "a VM has its own /dev, with FUSE, TUN and loop devices; omit the option"
+            )
+        }
+        guard path == source else {
+            throw CoveyError.refusing("the device \(source) at another path", "use it as \(source)")
+        }
     }
 
     private static func table(_ rows: [String: String]) -> [String: String] {

@@ -31,6 +31,14 @@ extension Covey_V1_RuntimeOptions {
         groups = model.groups
         secrets = model.secrets.map(\.description)
         headers = model.headers.map { Covey_V1_HeaderRule($0) }
+        volumeViews = model.volumeViews.map { view in
+            .with {
+                $0.mount = view.mount
+                $0.subpath = view.subpath
+                $0.path = view.path
+                $0.readOnly = view.readOnly
+            }
+        }
         reachesHost = model.reachesHost
         if let options = model.resolver { resolver = Covey_V1_ResolverOptions(options) }
         if let sharing = model.kernelSharing { kernelSharing = Covey_V1_KernelSharing(sharing) }
@@ -59,6 +67,9 @@ extension RuntimeOptions {
         groups = message.groups
         secrets = try message.secrets.map { text throws(CoveyError) in try SecretUse(wire: text, "secrets") }
         headers = try message.headers.map(HeaderRule.init(message:))
+        volumeViews = message.volumeViews.map {
+            VolumeView(mount: $0.mount, subpath: $0.subpath, path: $0.path, readOnly: $0.readOnly)
+        }
         reachesHost = message.reachesHost
         if message.hasResolver { resolver = try ResolverOptions(message.resolver) }
         if message.hasKernelSharing { kernelSharing = try KernelSharing(message.kernelSharing) }

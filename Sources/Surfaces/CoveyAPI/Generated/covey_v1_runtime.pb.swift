@@ -171,11 +171,40 @@ package nonisolated struct Covey_V1_RuntimeOptions: @unchecked Sendable {
     set {_uniqueStorage()._headers = newValue}
   }
 
+  /// For volumes that are mounted in part, or at several paths.
+  package var volumeViews: [Covey_V1_VolumeView] {
+    get {_storage._volumeViews}
+    set {_uniqueStorage()._volumeViews = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// One place at which a guest sees a volume, or a part of it. A volume that has views is mounted only through them.
+package nonisolated struct Covey_V1_VolumeView: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path of the VM's mount of the volume.
+  package var mount: String = String()
+
+  /// Empty for the whole volume, or a path in it with a leading slash.
+  package var subpath: String = String()
+
+  /// Where the guest sees it.
+  package var path: String = String()
+
+  /// Whether it is read-only there.
+  package var readOnly: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
 }
 
 /// A file system in a VM's memory, empty at each boot.
@@ -333,7 +362,7 @@ fileprivate nonisolated let _protobuf_package = "covey.v1"
 
 nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RuntimeOptions"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}user\0\u{3}working_directory\0\u{1}hostname\0\u{1}tmpfs\0\u{1}ulimits\0\u{1}sysctls\0\u{3}stop_signal\0\u{3}no_init\0\u{3}extra_hosts\0\u{3}read_only_root\0\u{3}docker_socket\0\u{3}no_command\0\u{1}isolated\0\u{1}groups\0\u{1}resolver\0\u{3}reaches_host\0\u{3}kernel_sharing\0\u{1}secrets\0\u{1}headers\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}user\0\u{3}working_directory\0\u{1}hostname\0\u{1}tmpfs\0\u{1}ulimits\0\u{1}sysctls\0\u{3}stop_signal\0\u{3}no_init\0\u{3}extra_hosts\0\u{3}read_only_root\0\u{3}docker_socket\0\u{3}no_command\0\u{1}isolated\0\u{1}groups\0\u{1}resolver\0\u{3}reaches_host\0\u{3}kernel_sharing\0\u{1}secrets\0\u{1}headers\0\u{3}volume_views\0")
 
   fileprivate class _StorageClass {
     var _user: String? = nil
@@ -355,6 +384,7 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
     var _kernelSharing: Covey_V1_KernelSharing? = nil
     var _secrets: [String] = []
     var _headers: [Covey_V1_HeaderRule] = []
+    var _volumeViews: [Covey_V1_VolumeView] = []
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -384,6 +414,7 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
       _kernelSharing = source._kernelSharing
       _secrets = source._secrets
       _headers = source._headers
+      _volumeViews = source._volumeViews
     }
   }
 
@@ -421,6 +452,7 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
         case 17: try { try decoder.decodeSingularMessageField(value: &_storage._kernelSharing) }()
         case 18: try { try decoder.decodeRepeatedStringField(value: &_storage._secrets) }()
         case 19: try { try decoder.decodeRepeatedMessageField(value: &_storage._headers) }()
+        case 20: try { try decoder.decodeRepeatedMessageField(value: &_storage._volumeViews) }()
         default: break
         }
       }
@@ -490,6 +522,9 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
       if !_storage._headers.isEmpty {
         try visitor.visitRepeatedMessageField(value: _storage._headers, fieldNumber: 19)
       }
+      if !_storage._volumeViews.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._volumeViews, fieldNumber: 20)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -518,10 +553,56 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
         if _storage._kernelSharing != rhs_storage._kernelSharing {return false}
         if _storage._secrets != rhs_storage._secrets {return false}
         if _storage._headers != rhs_storage._headers {return false}
+        if _storage._volumeViews != rhs_storage._volumeViews {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_VolumeView: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".VolumeView"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}mount\0\u{1}subpath\0\u{1}path\0\u{3}read_only\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.mount) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.subpath) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.readOnly) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.mount.isEmpty {
+      try visitor.visitSingularStringField(value: self.mount, fieldNumber: 1)
+    }
+    if !self.subpath.isEmpty {
+      try visitor.visitSingularStringField(value: self.subpath, fieldNumber: 2)
+    }
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 3)
+    }
+    if self.readOnly != false {
+      try visitor.visitSingularBoolField(value: self.readOnly, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_VolumeView, rhs: Covey_V1_VolumeView) -> Bool {
+    if lhs.mount != rhs.mount {return false}
+    if lhs.subpath != rhs.subpath {return false}
+    if lhs.path != rhs.path {return false}
+    if lhs.readOnly != rhs.readOnly {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

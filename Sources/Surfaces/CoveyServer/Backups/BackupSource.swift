@@ -89,7 +89,7 @@ struct BackupSource: Sendable {
     func check(_ volume: BackupVolume) throws(CoveyError) {
         try Caller.acting.require(Permission(.volume, .create), in: tenant, for: "restoring a volume")
         try Names.check(volume.name, kind: "volume")
-        try context.validation.check(labels: volume.labels)
+        try context.validation.check(volumeLabels: volume.labels)
         _ = try context.validation.volumeSize(volume.size)
     }
 

@@ -157,6 +157,7 @@ struct RunPreparation: Sendable {
     }
 
     private func createVolume(_ name: String, labels: [String: String], on node: NodeID) async throws -> Operation {
+        try context.validation.check(volumeLabels: labels)
         let request = Covey_V1_CreateVolumeRequest.with { ($0.tenant, $0.name) = ("\(tenant)", name) }
         return try await perform(Covey_V1_Volumes.Method.Create.descriptor, request) {
             guard try await context.silent(among: [node]).isEmpty else {

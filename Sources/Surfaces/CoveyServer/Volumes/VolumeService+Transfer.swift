@@ -57,7 +57,7 @@ extension VolumeService {
 
     /// Checks what is known before gigabytes are sent. Errors: also ``OnOtherNode``.
     private func admit(_ header: Covey_V1_ImportVolumeHeader, _ tenant: Tenant) async throws -> VolumeAllowance {
-        try context.validation.check(labels: header.labels)
+        try context.validation.check(volumeLabels: header.labels)
         if header.hasName {
             try await context.repositories.volumes.checkFree(tenant, header.name)
         } else if header.image {

@@ -28,7 +28,7 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
         request: Covey_V1_CreateVolumeRequest, context call: ServerContext
     ) async throws -> Covey_V1_VolumeMutation {
         try Names.check(request.name, kind: "volume")
-        try context.validation.check(labels: request.labels)
+        try context.validation.check(volumeLabels: request.labels)
         let size = try context.validation.volumeSize(ByteCount(request.sizeBytes))
         let tenant = try Tenant(named: request.tenant)
         let node = try await node(named: request.hasNode ? request.node : nil, tenant)
@@ -116,7 +116,7 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
         request: Covey_V1_SnapshotVolumeRequest, context call: ServerContext
     ) async throws -> Covey_V1_VolumeMutation {
         try Names.check(request.snapshot, kind: "volume")
-        try context.validation.check(labels: request.labels)
+        try context.validation.check(volumeLabels: request.labels)
         let source = try await readable(request.tenant, request.name)
         let made = try await context.repositories.volumes.create(
             try Tenant(named: request.tenant), name: request.snapshot, labels: request.labels,

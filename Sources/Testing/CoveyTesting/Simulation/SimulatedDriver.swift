@@ -70,7 +70,7 @@ package struct SimulatedDriver: PluggingVMMDriver {
 
 extension SimulatedDriver: SharingVMMDriver {
     package func makeTemplate(
-        of state: SharedDescriptor, memory: ByteCount, devices: SharedDescriptor
+        of state: SharedDescriptor, memory: ByteCount, room: ByteCount, devices: SharedDescriptor
     ) async throws -> SharedDescriptor? {
         try host.check("share")
         guard let number = try host.number(in: state) else { return nil }

@@ -10,7 +10,9 @@ package struct SimulatedFolders: FolderServer {
 
     package func inspect(_ folder: SharedFolder, reading limit: Int?) -> ShareSource? { nil }
 
-    package func watch(_ folder: SharedFolder, report: @escaping @Sendable ([String]) async throws -> Void) {}
+    package func watch(
+        _ folder: SharedFolder, except servers: Set<String>, report: @escaping @Sendable ([String]) async throws -> Void
+    ) {}
 
     package func serve(_ plan: SharePlan) async throws {
         try host.check("share")

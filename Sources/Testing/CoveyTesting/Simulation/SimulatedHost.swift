@@ -295,5 +295,7 @@ extension SimulatedHost: ProcessSupervisor {
         }
     }
 
+    package func limitMemory(of name: String, to limit: ByteCount) {}
+
     package func limitations() async throws -> [String] { [] }
 }

@@ -38,6 +38,8 @@ package struct RuntimeOptions: Hashable, Codable, Sendable {
     @EmptyWhenAbsent package var secrets: [SecretUse] = []
     /// Headers that the egress proxy sets.
     @EmptyWhenAbsent package var headers: [HeaderRule] = []
+    /// For volumes that are mounted in part, or at several paths.
+    @EmptyWhenAbsent package var volumeViews: [VolumeView] = []
 
     /// The defaults.
     package init() {}

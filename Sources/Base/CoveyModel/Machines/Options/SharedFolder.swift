@@ -35,6 +35,15 @@ package struct SharedFolder: Hashable, Codable, Sendable {
     /// Whether it is copied if it is a small file, which leaves the VM's memory free to be saved.
     package var mayBeCopied: Bool { bind && readOnly }
 
+    /// Whether it passes on the host's time zone, accounts or certificates. Such mounts often lack `:ro`, but hold no
+    /// data that containers share.
+    package var isHostSetting: Bool {
+        let names = "localtime timezone hosts resolv.conf passwd group machine-id os-release ssl/certs"
+        let settings = names.split(separator: " ").map { "/etc/\($0)" }
+        return settings.contains(hostPath) || settings.prefix(2).contains(path)
+            || "\(hostPath)/".hasPrefix("/usr/share/zoneinfo/")
+    }
+
     /// How many a machine can have.
     package static let limit = 32
     /// How many further groups its user can have.

@@ -12,6 +12,7 @@ final class PauseHook: ReconcileHook {
     private let vm: MachineContext
     private let operations: OperationsHook
     private var clockUpdate: Task<Void, Never>?
+    private var mayBeFrozen = false
 
     init(_ vm: MachineContext, operations: OperationsHook) {
         self.vm = vm
@@ -19,7 +20,12 @@ final class PauseHook: ReconcileHook {
     }
 
     /// A failure has been reported to its operation by now.
-    func reconcile(_ machine: VirtualMachine) { vm.run?.note(.pauseFailed(nil)) }
+    func reconcile(_ machine: VirtualMachine) async throws {
+        guard let run = vm.run else { return }
+        run.note(.pauseFailed(nil))
+        // A VM that has joined has started the CPUs, so the planner sees nothing to resume.
+        if run.isFrozenForPause, machine.spec.wanted == .running, !run.state.isPaused { try await resume(machine) }
+    }
 
     /// If the VMM cannot pause, the operation fails and the desired state returns to running.
     func pause(_ machine: VirtualMachine) async throws {
@@ -31,8 +37,13 @@ final class PauseHook: ReconcileHook {
                     remedy: "stop the VM, or create it with another --driver",
                     resource: ResourceReference("vm", machine.metadata.name))
             }
-            await flush(run)
-            try await withDeadline(Self.limit, "pausing the VM") { try await vmm.pause() }
+            // In that case it has to wait for a VM that is joining.
+            let limit = run.isFrozenForPause ? KeeperLink.limit * 2 : Self.limit
+            if !run.isFrozenForPause {
+                if machine.spec.kernelSharing != nil { await freeze(run) }
+                await flush(run)
+            }
+            try await withDeadline(limit, "pausing the VM") { try await vmm.pause() }
         } catch let error where !error.stopsWorker {
             let problem = CoveyError.wrapping(error)
             vm.logger.warning("pause failed", metadata: ["error": "\(problem)"])
@@ -43,6 +54,22 @@ final class PauseHook: ReconcileHook {
         run.setPaused(true)
         try vm.faults.reach("pause.stopped")
         try await vm.move(to: .paused)
+    }
+
+    /// Without this, the VM is paused all the same, but nothing can join it meanwhile.
+    private func freeze(_ run: ActiveRun) async {
+        guard run.member == nil, let session = run.servingSession, session.hello.abilities.contains(.room),
+            (try? await RunRecord.read(of: vm.id, on: vm.node))?.room != nil
+        else { return }
+        clockUpdate?.cancel()
+        do {
+            try await session.freeze(within: Self.limit)
+            run.isFrozenForPause = true
+        } catch {
+            vm.logger.info("cannot freeze the guest's processes before a pause", metadata: ["error": "\(error)"])
+            // A slow guest may freeze them yet.
+            mayBeFrozen = true
+        }
     }
 
     /// A paused guest cannot flush if it is suspended later, and its memory is then discarded.
@@ -60,7 +87,18 @@ final class PauseHook: ReconcileHook {
         run.setPaused(false)
         // A VM taken from a pool runs for the first time, so its start timeout begins now.
         if run.state.cpusStartedAt == nil, machine.status.needsIdentity { run.note(.cpusStarted(at: now)) }
-        if let session = run.servingSession, session.hello.abilities.contains(.clock) {
+        let thaws = run.isFrozenForPause || mayBeFrozen
+        run.isFrozenForPause = false
+        mayBeFrozen = false
+        if thaws {
+            clockUpdate = run.spawnRetrying("resuming the guest's processes", within: Self.limit) { [vm] in
+                // The next session does it otherwise.
+                guard let session = run.servingSession else { return }
+                var request = GuestGoingOn(clock: vm.clock.now(), seed: vm.node.makeSeed())
+                request.sharesMemory = try await run.sharesMemory()
+                try await session.goOn(request)
+            }
+        } else if let session = run.servingSession, session.hello.abilities.contains(.clock) {
             clockUpdate?.cancel()
             clockUpdate = run.spawn { [vm] in
                 do {

@@ -34,8 +34,7 @@ final class SharesHook: PrestartHook, GuestConfigurationHook, RunObserver, Messa
             try await servers.start(launch.shares, for: &launch.plan, seat: launch.seat)
             launch.stopwatch.lap("shares")
         }
-        let mounts = RunMounts(
-            shares: launch.shares, writableVolumes: launch.seat.writableVolumes, hasGroup: launch.seat.hasGroup)
+        let mounts = RunMounts(launch.seat, shares: launch.shares)
         if mounts != RunMounts() { try await mounts.write(vm.id, generation, on: vm.node) }
         try vm.faults.reach("start.shares")
     }
@@ -68,10 +67,11 @@ final class SharesHook: PrestartHook, GuestConfigurationHook, RunObserver, Messa
         run.spawn { [vm, servers] in
             do {
                 let mounts = try await SharesHook.layout(of: run, vm).mounts
+                let own = Set(mounts.compactMap(\.process))
                 await withDiscardingTaskGroup { group in
                     for mount in mounts {
                         group.addTask { await SharesHook.awaitLoss(of: mount, run, servers) }
-                        group.addTask { await SharesHook.passChanges(of: mount, run, servers) }
+                        group.addTask { await SharesHook.passChanges(of: mount, except: own, run, servers) }
                     }
                 }
             } catch { vm.logger.debug("shares not watched", metadata: ["error": "\(error)"]) }
@@ -89,9 +89,12 @@ final class SharesHook: PrestartHook, GuestConfigurationHook, RunObserver, Messa
         }
     }
 
-    private static func passChanges(of mount: ShareLayout.Mount, _ run: ActiveRun, _ servers: ShareServers) async {
+    private static func passChanges(
+        of mount: ShareLayout.Mount, except own: Set<String>, _ run: ActiveRun, _ servers: ShareServers
+    ) async {
         do {
-            try await ShareUpdates(mount: mount, server: servers.server, clock: servers.node.clock).run(for: run)
+            try await ShareUpdates(mount: mount, server: servers.server, clock: servers.node.clock).run(
+                for: run, except: own)
         } catch {
             if !Task.isCancelled { run.post(WatchFailed(reason: CoveyError.wrapping(error).message)) }
         }

@@ -8,11 +8,14 @@ extension ActiveRun {
     /// Asks the guest to shut down, in the background. A failure is only logged, because the stop has a deadline.
     func shutDownGuest(grace: Duration, on vm: MachineContext) {
         let (session, isPaused) = (session, state.isPaused)
+        let thaw = isFrozenForPause ? GuestGoingOn(clock: vm.clock.now(), seed: vm.node.makeSeed()) : nil
+        isFrozenForPause = false
         spawn { [vmm, link, clock = vm.clock, logger = vm.logger] in
             do {
                 try await withDeadline(max(grace, RunStateMachine.killLimit), "shutting down the guest") {
                     if isPaused { try await vmm.resume() }
                     if let session {
+                        if let thaw, grace > .zero { try await session.goOn(thaw) }
                         try await session.shutdown(.powerOff, grace: grace)
                     } else if grace > .zero {
                         // An adopted or resumed guest is about to connect. Only its agent knows the stop timeout.

@@ -25,6 +25,7 @@ final class ActiveRun: Sendable {
         var lastTask = 0
         var member: MemberVMM?
         var isPausedForBackup = false
+        var isFrozenForPause = false
     }
 
     let generation: Int64
@@ -108,6 +109,12 @@ final class ActiveRun: Sendable {
             shared.withLock { $0.isPausedForBackup = newValue }
             if !newValue { post(Reconcile()) }
         }
+    }
+
+    /// Whether a pause has frozen the workload before it stopped the CPUs, so that these can run for a VM that joins.
+    var isFrozenForPause: Bool {
+        get { shared.withLock { $0.isFrozenForPause } }
+        set { shared.withLock { $0.isFrozenForPause = newValue } }
     }
 
     /// Whether the guest cannot respond because its disks are being copied.

@@ -1,6 +1,7 @@
 package import CoveyModel
 internal import CoveyStorage
 internal import CoveySystem
+internal import CoveyVMM
 internal import FoundationEssentials
 
 /// What a run was begun with: whoever goes on with its memory needs the same devices.
@@ -29,6 +30,8 @@ package struct RunRecord: Hashable, Codable, Sendable {
     package var volumes: [VolumeID]?
     /// The VMM's devices when its memory was saved, or else at its start; nil if release 0.2.0 or older started it.
     package var shape: MachineShape?
+    /// The part of the spec's memory that is for VMs that may join; nil if it was booted without room.
+    package var room: ByteCount?
     /// The template that its memory is shared with; nil is a memory of its own.
     package var template: TemplateID?
     /// Whether what was kept is only the machine's own to go on in, and no template; nil is no.
@@ -57,6 +60,15 @@ package struct RunRecord: Hashable, Codable, Sendable {
         self.processor = processor
     }
 
+    /// What the VM itself may use. The room of an older release's run is not recorded.
+    var ownMemory: ByteCount {
+        room.map { ByteCount(max(spec.memory.bytes - $0.bytes, 0)) } ?? shape?.memory ?? spec.memory
+    }
+
+    var guestSize: GuestSize {
+        GuestSize(memory: spec.memory, cpus: spec.cpus, accelerator: accelerator, hasTemplate: template != nil)
+    }
+
     /// Whether the saved memory is an image with holes, and not a stream.
     var isSparse: Bool { driver == .firecracker }
 
@@ -82,6 +94,11 @@ package struct RunRecord: Hashable, Codable, Sendable {
     }
 
     func write(to path: String) throws { try writeFileAtomically(path, try encoded()) }
+
+    /// That of a VM's current or last run.
+    static func read(of id: MachineID, on node: NodeContext) async throws -> RunRecord? {
+        try await node.pool.run { try read(node.layout.runRecord(id)) }
+    }
 
     /// Reads a record; nil where there is none. Errors: ``ErrorCode/corrupt``, ``ErrorCode/unsupported`` for a newer one.
     static func read(_ path: String) throws -> RunRecord? {

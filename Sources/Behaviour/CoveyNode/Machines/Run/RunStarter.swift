@@ -87,7 +87,8 @@ final class RunStarter {
             remedy: "see covey ps, and start it again")
     }
 
-    private func start(_ machine: VirtualMachine, _ reason: StartReason, _ seat: KernelSeat) async throws -> Bool {
+    private func start(_ machine: VirtualMachine, _ reason: StartReason, _ chosen: KernelSeat) async throws -> Bool {
+        var seat = chosen
         let undo = UndoList()
         // Once the VMM may hold the only copy of the restored memory, a failure must not destroy it.
         var isHandedOver = false
@@ -114,7 +115,10 @@ final class RunStarter {
             try vm.faults.reach("start.disk")
 
             let (current, generation) = try await storeIntent(prepared, restored, undo)
-            let plan = try await preparation.plan(seat.enlarged(current), prepared, generation: generation)
+            let canBeJoined = prepared.driver is any KernelSharingVMMDriver && current.status.shape?.slots != nil
+            if !canBeJoined { seat = seat.withoutRoom }
+            var plan = try await preparation.plan(seat.enlarged(current), prepared, generation: generation)
+            plan.room = restored?.record.room ?? seat.room
             var launch = Launch(
                 machine: seat.enlarged(current), restored: restored,
                 hasForeignAddresses: restored != nil && machine.mayHaveForeignIdentity, undo: undo,
@@ -179,7 +183,7 @@ final class RunStarter {
             let stale = [
                 .guestReachable, .handle, .restartNeeded, ConditionType.volumeKept, ConditionType.shares, .idle,
                 ConditionType.outOfMemory, .healthy, ConditionType.separateLocks, ConditionType.shareEvents,
-                ConditionType.hostKernelChanged,
+                ConditionType.hostKernelChanged, ConditionType.volumeCopies,
             ]
             for type in stale { status.conditions.clear(type) }
         }
@@ -201,6 +205,7 @@ final class RunStarter {
             if let kernel = launch.seat.kernel {
                 launched = LaunchedVMM(
                     vmm: try await kernel.join(launch.plan, spec: launch.machine.spec, shares: launch.shares))
+                await shares.remountReaders(in: kernel, for: launch.shares)
             } else {
                 launched = try await templateStart.launch(launch, on: driver)
             }

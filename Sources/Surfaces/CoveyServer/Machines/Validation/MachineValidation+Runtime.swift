@@ -30,12 +30,35 @@ extension MachineValidation {
         for limit in runtime.ulimits { try limit.check() }
         for (name, value) in sysctls.sorted(by: { $0.key < $1.key }) { try check(sysctl: name, value) }
         var paths = Set(taken.map(Self.plain))
+        try check(views: runtime.volumeViews, &paths)
         for mount in runtime.tmpfs {
             try mount.check()
             let path = Self.plain(mount.path)
             if path != "/run" && path != "/dev/shm" { try check(path: path, of: "a tmpfs", isDevice: false) }
             guard paths.insert(path).inserted else {
                 throw CoveyError(.invalid, "two file systems are mounted at \(path)", remedy: "give each its own path")
+            }
+        }
+    }
+
+    private func check(views: [VolumeView], _ taken: inout Set<String>) throws(CoveyError) {
+        guard views.count <= Self.mostRuntimeItems else {
+            throw CoveyError(.invalid, "too many mounts of volumes", remedy: "use at most \(Self.mostRuntimeItems)")
+        }
+        taken.subtract(views.map(\.mount))
+        for view in views {
+            try check(path: view.path, of: "a volume", isDevice: false)
+            let parts = view.subpath.split(separator: "/")
+            guard view.subpath == parts.map({ "/\($0)" }).joined(), !parts.contains(".."),
+                view.subpath.utf8.count <= 1024, !view.subpath.utf8.contains(0)
+            else {
+                throw CoveyError(
+                    .invalid, "the subpath of the volume at \(view.path) is not valid",
+                    remedy: "name a file or directory within the volume, without ..")
+            }
+            guard taken.insert(Self.plain(view.path)).inserted else {
+                throw CoveyError(
+                    .invalid, "two file systems are mounted at \(view.path)", remedy: "give each its own path")
             }
         }
     }

@@ -73,6 +73,18 @@ extension MachineValidation {
         }
     }
 
+    /// Errors: ``ErrorCode/denied`` for a ``Volume/binderLabel`` of another user, whose containers would trust it.
+    func check(volumeLabels labels: [String: String]) throws(CoveyError) {
+        try check(labels: labels)
+        guard let binder = labels[Volume.binderLabel], binder != HostRights.ofCaller.map({ "\($0.uid)" }) else {
+            return
+        }
+        throw CoveyError(
+            .denied,
+            "only a user of the host can create a volume that stands for a host directory, and only as that user",
+            remedy: "create it with docker volume create on the host")
+    }
+
     /// A volume's size in whole MiB. Errors: ``ErrorCode/invalid`` for one out of range.
     func volumeSize(_ size: ByteCount) throws(CoveyError) -> ByteCount {
         try check(size: size, of: "volume")
