@@ -36,15 +36,17 @@ def docker_run(_: None, rounds: int, programs: str) -> list[Figure]:
             "DOCKER_CONFIG": daemon.folder,
         }
         commands = [[docker, "run"], [daemon.covey, "run", "-m", "1G"], [daemon.covey, "run"]]
-        # The first rounds build the boot template for 1G.
+        commands += [[*command, "--volume", "data:/data"] for command in commands[:2]]
+        # The first rounds build the boot templates.
         times = [
             [1000 * seconds([*command, "--rm", "base", "true"], environment) for command in commands]
             for _ in range(4 + 5 * rounds)
         ][4:]
-    ours, same, default = map(list, zip(*times, strict=True))
+    ours, same, default, with_room, without_room = map(list, zip(*times, strict=True))
     return [
         against("docker-run", ours, same, "ms", "covey run -m 1G"),
         against("docker-run.defaults", ours, default, "ms", "covey run"),
+        against("docker-run.volume", with_room, without_room, "ms", "covey run -m 1G --volume"),
     ]
 
 
