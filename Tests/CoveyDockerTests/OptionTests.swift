@@ -95,7 +95,8 @@ func translate(_ json: String) throws -> ContainerRequest {
             return ComposeService(name: name, keys: keys)
         }
         let cases: [(ComposeService, String?)] = [
-            (service("db", "rows", "/etc/localtime"), nil), (service("app", "media", "/p/src", "/etc/localtime"), nil),
+            (service("db", "rows", "/etc/localtime"), "one VM with shell,"),
+            (service("app", "media", "/p/src", "/etc/localtime"), nil),
             (service("backup", "rows:ro", "media:ro", isLate: true), "copies"),
             (service("restore", "rows", "media", isLate: true), "cannot start"),
             (service("shell", "rows", isLate: true), "one VM with db"), (service("scan", "/p:ro"), "reads what app"),

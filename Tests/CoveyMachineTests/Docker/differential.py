@@ -198,7 +198,7 @@ class Differential(Case):
     def test_the_manual_lists_the_same_differences(self):
         manual = (HERE / "../../../docs/DOCKER.md").read_text()
         table = manual.split("### Mounts, names and limits")[1].split("\n#")[0]
-        self.assertEqual(re.findall(r"^\| (.+?) \|", table, re.MULTILINE), list(MEANT))
+        self.assertEqual(re.findall(r"^\| ([^|]+) \|", table, re.MULTILINE), list(MEANT))
 
 
 if __name__ == "__main__":

@@ -183,7 +183,8 @@ class Software(Case):
         eventually(lambda: run(query, "create table t as select generate_series(1, 100000)"))
         sh("db", HOLD.format(500))
         began = run(query, "select pg_postmaster_start_time()")
-        install = f"{HOLD.format(900)} && pip install -q --target /src/deps psycopg2-binary"
+        hold = """python3 -c 'with open("/dev/shm/held", "wb") as file: file.write(bytes(900 << 20))'"""
+        install = f"{hold} && pip install -q --target /src/deps psycopg2-binary"
         run(f"docker run --name job -m 2g -v {self.directory}:/src python-pip sh -c", install)
         self.assertTrue((self.directory / "deps/psycopg2").is_dir())
         self.assertEqual(run(query, "select pg_postmaster_start_time(), count(*) from t"), f"{began}|100000")

@@ -41,9 +41,8 @@ struct ComposeGroups {
 
     /// What differs for a service; nil if it has a VM to itself.
     func prediction(for service: ComposeService) -> String? {
-        let usual = services.filter { $0.keys["profiles"] == nil || $0.name == service.name }
-        let peers = usual.filter { $0.name != service.name && areTied(service, $0) }
-        if service.keys["profiles"] != nil, let late = lateStart(of: service, beside: peers) { return late }
+        if let late = lateStart(of: service) { return late }
+        let usual = services.filter { lateStart(of: $0) == nil }
         if let names = Self.list(group(of: service, among: usual).dropFirst()) {
             return "it runs in one VM with \(names), and cannot be forked or migrated meanwhile"
         }
@@ -53,9 +52,11 @@ struct ComposeGroups {
         return Self.list(writers).map { "it reads what \($0) can write to, and may share a VM with one of them" }
     }
 
-    /// For a service in a profile, which Compose creates when the others are running.
-    private func lateStart(of service: ComposeService, beside peers: [ComposeService]) -> String? {
+    /// For a service in a profile, which Compose creates when the others are running. Nil if it simply joins them.
+    private func lateStart(of service: ComposeService) -> String? {
+        guard service.keys["profiles"] != nil else { return nil }
         let running = services.filter { $0.keys["profiles"] == nil }
+        let peers = running.filter { areTied(service, $0) }
         func count(_ some: [ComposeService]) -> Int {
             Set(some.map { Set(group(of: $0, among: running).map(\.name)) }).count
         }
