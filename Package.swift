@@ -363,7 +363,7 @@ let suites: [Target] = [
             "CoveyControl", "CoveyScheduler", "CoveyRepositories", "CoveyModel", "CoveyTesting", "CoveyNode",
             "CoveyGuardProtocol", logging,
         ]),
-    tests("CoveyDockerTests", ["CoveyDocker", "CoveyBuild", "CoveyHTTP", "CoveyModel"]),
+    tests("CoveyDockerTests", ["CoveyDocker", "CoveyArchive", "CoveyBuild", "CoveyHTTP", "CoveyModel"]),
     tests("CoveyE2BTests", ["CoveyE2B", "CoveyHTTP", "CoveyModel", "CoveySystem"]),
     tests("CoveyProxyTests", ["CoveyProxy", "CoveyTesting", nioEmbedded]),
     tests("CoveyOIDCTests", ["CoveyOIDC", "CoveyModel", jwtKit]),

@@ -51,6 +51,10 @@ struct EtcdRecoveryTests {
             try await eventually {
                 try readFile("\(last.folder.path)/data/member/snap/db").contains(Array("t/last".utf8))
             }
+            // The key's page is written before its transaction commits. A snapshot waits for that commit.
+            let administration = EtcdAdministration(last.endpoint, tls: last.folder.tls)
+            try await administration.snapshot(to: "\(last.folder.path)/committed")
+            administration.close()
             for host in hosts.reversed() { try await host.lose() }
             let before = try #require(try last.folder.load())
             try await recover(last, from: nil, dyingAt: ["recovery.intended", "recovery.done"])

@@ -255,6 +255,23 @@ import Testing
         }
     }
 
+    @Test("a later start whose guest refuses its configuration fails, and leaves no VMM")
+    func refusedSetup() async throws {
+        try await Rig.with { rig in
+            try rig.start()
+            let (machine, created) = try await rig.create("web")
+            let id = machine.metadata.id
+            _ = try await rig.wait(created)
+            rig.host.fail("configure", times: 1, with: CoveyError(.notFound, "no such subpath"))
+            let restart = try #require(try await rig.want(id, .restartMachine) { $0.restartRequest += 1 })
+            #expect(try await rig.wait(restart).status.error?.message == "no such subpath")
+            try await rig.wait(id, "failed") { $0?.status.phase == .failed }
+            let status = try await rig.repositories.machines.get(id).status
+            #expect(status.lastEnd == .startFailed && status.lastError?.message == "no such subpath")
+            #expect(rig.host.living(id).isEmpty)
+        }
+    }
+
     @Test("a guest that could not be told what it is for, since the store did not answer, is told by the next session")
     func toldLater() async throws {
         try await Rig.with { rig in

@@ -141,6 +141,15 @@ package func parentFolder(_ path: String) -> String {
     return slash == path.startIndex ? "/" : String(path[..<slash])
 }
 
+extension String {
+    /// What follows a directory in this path: empty, or a path with a leading slash. Nil if it is not within it.
+    package func subpath(below directory: String) -> String? {
+        if self == directory { return "" }
+        let prefix = directory == "/" ? "" : directory
+        return utf8.starts(with: "\(prefix)/".utf8) ? String(Substring(utf8.dropFirst(prefix.utf8.count))) : nil
+    }
+}
+
 /// Renames a file or folder to `PATH.aside-N` with the first N that is free, so that nobody takes it for current.
 /// Returns the new path; nil where nothing was there.
 @discardableResult

@@ -28,6 +28,13 @@ package final class Turns<Key: Hashable & Sendable>: Sendable {
         return try await body()
     }
 
+    /// Runs `body` with the turns of all keys. They are taken in order, so that two callers cannot wait for each other.
+    package func run<T: Sendable>(all keys: Set<Key>, _ body: () async throws -> T) async throws -> T
+    where Key: Comparable {
+        guard let first = keys.min() else { return try await body() }
+        return try await run(first) { try await run(all: keys.subtracting([first]), body) }
+    }
+
     private func enter(_ key: Key) async throws {
         let ticket = state.withLock { state in
             state.next += 1

@@ -18,6 +18,8 @@ package enum KeeperCommand: Hashable, Sendable {
     case release(disks: [String], interfaces: [MACAddress], places: [Place])
     /// Turns off the bridges' slots, and ends the keeper, so that the first member has an ordinary VM again.
     case end(slots: [Int])
+    /// Prints how many bytes of shared memory former members have left, such as files in a tmpfs.
+    case measureLeftover
 
     /// Where a device is plugged in.
     package struct Place: Hashable, Sendable {
@@ -68,6 +70,7 @@ package enum KeeperCommand: Hashable, Sendable {
         case .end(let slots):
             out.put(1, "end")
             out.put(3, slots.map(UInt8.init(clamping:)))
+        case .measureLeftover: out.put(1, "leftover")
         }
         return out.bytes
     }
@@ -87,6 +90,7 @@ package enum KeeperCommand: Hashable, Sendable {
             let places = zip(slots, fields.bytes(7) ?? []).map { Place(slot: $0, number: Int($1)) }
             self = .release(disks: fields.texts(6), interfaces: fields.macs(5), places: places)
         case "end": self = .end(slots: slots)
+        case "leftover": self = .measureLeftover
         case let other: throw FrameFault("the keeper has no command \(other)")
         }
     }

@@ -14,9 +14,6 @@ struct BuildImport: Sendable {
     private var client: CoveyClient { engine.client }
 
     func run() async throws -> Image {
-        guard try await engine.call("GET /images/\(id)/json")["RootFS"]?["Layers"]?.elements?.isEmpty == false else {
-            throw CoveyError(.unsupported, "the built image has no layers", remedy: "add a file to it with COPY")
-        }
         try await report("Importing the new layers")
         return try await exclusively {
             let images = try await client.images.list().filter { $0.status.state == .ready }

@@ -13,18 +13,24 @@ extension CoveyClient {
             $0.metadata.labels[Self.sourceLabel] == image.contentKey && $0.status.state == .ready
         }
         if let copy { return copy }
-        var request = MachineRequest(image: "\(image.metadata.id)")
+        return try await withUnusedRoot(of: "\(image.metadata.id)") {
+            try await commit($0, as: image.status.configuration.oci, labels: [Self.sourceLabel: image.contentKey])
+        }
+    }
+
+    /// Gives `body` a new, stopped VM of an image, and then deletes it.
+    package func withUnusedRoot<Value>(of image: String, _ body: (VirtualMachine) async throws -> Value) async throws
+        -> Value
+    {
+        var request = MachineRequest(image: image)
+        request.noStart = true
+        request.networks = []
         // The TTL deletes it if this process dies.
-        (request.noStart, request.networks, request.ttl) = (true, [], .seconds(3600))
-        request.description = "Reads the files of image \(image.metadata.name)."
+        request.ttl = .seconds(3600)
+        request.description = "Reads the files of its image."
         let created = try await machines.create(request)
-        let result: Result<Image, any Error>
-        do {
-            result = .success(
-                try await commit(
-                    operations.complete(created), as: image.status.configuration.oci,
-                    labels: [Self.sourceLabel: image.contentKey]))
-        } catch { result = .failure(error) }
+        let result: Result<Value, any Error>
+        do { result = .success(try await body(operations.complete(created))) } catch { result = .failure(error) }
         _ = try await Task {
             try await operations.complete(machines.delete("\(created.subject.metadata.id)", force: true))
         }.value

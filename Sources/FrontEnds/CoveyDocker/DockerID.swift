@@ -25,7 +25,10 @@ extension Metadata {
     var isDockers: Bool { labels[dockerLabel] != nil }
     /// The labels that a client has set.
     var clientLabels: [String: String] {
-        let own = [dockerLabel, Volume.anonymousLabel, Volume.tmpfsLabel, Volume.binderLabel, VolumeOptions.label]
+        let own = [
+            dockerLabel, Volume.anonymousLabel, Volume.tmpfsLabel, Volume.binderLabel, VolumeOptions.label,
+            Container.updatesLabel,
+        ]
         return labels.filter { !own.contains($0.key) }
     }
 }

@@ -74,6 +74,8 @@ enum NetworkRoutes {
             call.container(body.text("Container") ?? ""), body.object("EndpointConfig")
         )
         try endpoint.refuse("Links", because: "give the other container an alias")
+        // This response has no place for a warning.
+        try endpoint.refuse("DriverOpts", because: "there is one network driver, without options")
         guard container.machine.status.allowsNetworkChange(of: container.machine.spec) else {
             throw CoveyError.refusing(
                 "changing the networks of container \(container.name) in its present state",

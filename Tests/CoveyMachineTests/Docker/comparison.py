@@ -31,6 +31,12 @@ class Comparison(Case):
         run("sh -c", f"tar -cJC {self.directory} file | docker cp - tiny:/")
         self.assertEqual(run("docker start -a tiny"), "unpacked")
 
+    def test_a_build_without_layers(self):
+        self.write("Dockerfile", "FROM scratch\nLABEL kind=empty\n")
+        for kit in "01":
+            run(f"docker build -t empty{kit} {self.directory}", env=os.environ | {"DOCKER_BUILDKIT": kit})
+            self.assertEqual(run(f"docker run --rm -v /bin/busybox:/echo:ro empty{kit} /echo ran"), "ran")
+
     def test_host_gateway_opens_the_host_to_that_container_alone(self):
         self.write("index.html", "host")
         server = HTTPServer(("", 18085), lambda *call: SimpleHTTPRequestHandler(*call, directory=self.directory))

@@ -31,7 +31,7 @@ def no_leftovers():
 
 
 class DockerPy(Case):
-    def test_at_least_210_pass(self):
+    def test_at_least_225_pass(self):
         for name in ("alpine", "busybox"):
             run("docker pull", name)
         # Some tests give a build less time than the builder's start takes.
@@ -47,4 +47,4 @@ class DockerPy(Case):
             timeout=1700,
         )
         print(output.splitlines()[-1])
-        self.assertGreaterEqual(int(re.search(r"(\d+) passed", output)[1]), 210)
+        self.assertGreaterEqual(int(re.search(r"(\d+) passed", output)[1]), 225)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from support import Case, add_images, eventually, fetch, inspect, kernels, kill_daemon, run, sh
 
-HOLD = "head -c {}m /dev/zero >/dev/shm/held"
+HOLD = "dd if=/dev/zero of=/dev/shm/held bs=1M count={}"
 
 
 def setUpModule():
@@ -58,6 +58,26 @@ class Memory(Case):
         run("covey fork web")
         sh("web-1", "dd if=/dev/zero of=/dev/null bs=100M count=1", code=137)
 
+    def test_what_stopped_containers_leave_in_memory_takes_room_and_harms_nobody(self):
+        run("docker volume create -o type=tmpfs -o device=tmpfs memory")
+        start("web", "-m 512m --ipc shareable -v memory:/m")
+        alone = host_limit("web")
+        started = inspect("web")["State"]["StartedAt"]
+        fill = "busybox dd if=/dev/zero bs=1M count=700"
+        run(f"docker run --rm -m 1g -v memory:/m {fill} of=/m/left")
+        run(f"docker run --rm -m 1g --ipc container:web {fill} of=/dev/shm/left")
+        eventually(lambda: re.search(r"left 1[34]\d\dM", inspect("web")["SharedKernel"]["Description"]))
+        kill_daemon()
+        sh("web", "dd if=/dev/zero of=/dev/null bs=450M count=1")
+        self.assertGreater(host_limit("web"), alone + 1300)
+        large = "docker run --rm -m 3g -v memory:/m busybox true"
+        self.assertIn("stopped containers have left", run(large, code=125))
+        sh("web", "rm /m/left")
+        run(large)
+        sh("web", "rm /dev/shm/left")
+        eventually(lambda: host_limit("web") == alone and not inspect("web").get("SharedKernel"))
+        self.assertEqual(inspect("web")["State"]["StartedAt"], started)
+
     def test_a_newcomer_without_room_is_refused_and_the_remedy_works_with_rm(self):
         start("db", "-m 64m -v data:/d")
         started = inspect("db")["State"]["StartedAt"]
@@ -100,6 +120,14 @@ class Order(Case):
             self.assertIn("Read-only", sh(name, "cat /d/copied && touch /d/x", code=1))
         run("docker rm -f first second writer")
         self.assertEqual(run("docker run --rm -v data:/d:ro busybox cat /d/log /d/copied").split(), ["one", "two", "three"])
+
+    def test_a_failed_start_holds_nothing(self):
+        run("docker create --name early --mount source=data,target=/d,volume-subpath=part busybox ls -d /d")
+        self.assertIn("subpath", run("docker start early", code=1))
+        eventually(lambda: inspect("early")["State"]["ExitCode"] == 128)
+        self.assertIn("subpath", inspect("early")["State"]["Error"])
+        run("docker run --rm -v data:/d busybox mkdir /d/part")
+        self.assertEqual(run("docker start -a early"), "/d")
 
     def test_a_reader_alone_is_forked(self):
         run("docker run --rm -v data:/d busybox sh -c 'echo one >/d/log'")
@@ -153,6 +181,15 @@ class Ties(Case):
         self.assertEqual(sh("reader", "stat -c %d /all/a/lock"), sh("a", "stat -c %d /d/lock"))
         run("docker rm -f a")
         self.assertIn("Read-only", sh("reader", "cat /all/a/lock && touch /all/a/x", code=1))
+
+    def test_a_reader_that_was_paused_gets_the_writers_locks(self):
+        self.write("lock", "")
+        start("reader", f"-v {self.directory}:/d:ro")
+        run("docker pause reader")
+        start("writer", f"-v {self.directory}:/d")
+        run("docker unpause reader")
+        device = "stat -c %d /d/lock"
+        eventually(lambda: sh("reader", device) == sh("writer", device))
 
     def test_what_the_vm_provides(self):
         provided = "--device /dev/net/tun --device /dev/kmsg -v /dev/fuse:/dev/fuse -v /lib/modules:/lib/modules:ro"

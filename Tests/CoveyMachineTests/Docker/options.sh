@@ -41,5 +41,12 @@ t run --rm -m 128m --memory-swap -1 busybox sh -c 'dd if=/dev/zero of=/dev/null 
 t run --rm -m 50m --memory-swap -1 -u 70 --group-add nobody --group-add 4321 busybox sh -c 'id -G | xargs -n 1 | sort -n'
 t run --rm --dns 10.9.8.7 --dns-search a.test --dns-option ndots:3 busybox grep -oE '^(nameserver 10.9.8.7|search a.test)|ndots:3' /etc/resolv.conf
 t run --rm -v fresh:/var:ro -v /dev/null:/etc/group busybox sh -c 'ls /var; wc -c </etc/group'
+t run --name changed busybox sh -c 'mkdir -p /new/part; echo >>/etc/passwd; rm /bin/vi; rm -r /var'
+t diff changed | sort
+t run -d --init --name db -e KEY=value --expose 53/udp --expose 5432 busybox sleep 900
+t run --rm --name app --link db:my-db busybox sh -c 'env | grep ^MY_DB | sed -E "s/([0-9]+\.){3}[0-9]+/ADDRESS/" | sort'
+code update --cpu-shares 20 --restart unless-stopped db
+t inspect -f '{{.HostConfig.CpuShares}} {{.HostConfig.RestartPolicy.Name}}' db
+t rm -f db changed
 t volume rm data raced fresh
 t network rm net

@@ -92,7 +92,7 @@ class Container:
 
     def work(self, mark):
         """A script that uses most of its memory, and writes to each mount."""
-        held = f"head -c {HELD.get(self.limit, 1)}m /dev/zero >/held/data; echo held $?; "
+        held = f"dd if=/dev/zero of=/held/data bs=1M count={HELD.get(self.limit, 1)} 2>/dev/null; echo held $?; "
         writes = (f"(cd {mount.target} && mkdir -p sub && : >>lock && echo {mark} >{mark}) 2>&-" for mount in self.mounts)
         return held + "".join(f"{write} && echo wrote || echo refused; " for write in writes)
 

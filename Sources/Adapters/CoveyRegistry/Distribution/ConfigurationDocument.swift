@@ -5,12 +5,15 @@ internal import FoundationEssentials
 struct ConfigurationDocument: Decodable, Hashable, Sendable {
     struct Root: Codable, Hashable, Sendable {
         var type: String
-        var layers: [String]
+        /// Docker omits it in an image without layers.
+        private var listed: [String]?
 
         enum CodingKeys: String, CodingKey {
             case type
-            case layers = "diff_ids"
+            case listed = "diff_ids"
         }
+
+        var layers: [String] { listed ?? [] }
 
         /// The digests of the uncompressed layers. Errors: ``ErrorCode/corrupt``.
         func diffIDs() throws(CoveyError) -> [ContentDigest] {

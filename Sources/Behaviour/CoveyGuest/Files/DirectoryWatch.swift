@@ -53,23 +53,18 @@ final class DirectoryWatch {
             let entry = change == .remove || change == .rename ? nil : try? tree.entry(root + path)
             frames += GuestFileReply.event(FileEvent(change, path, entry: entry)).frame
         }
-        while frames.count < GuestFileRequest.mostBytes, var rest = try readSome(descriptor)?[...] {
-            while !rest.isEmpty {
-                let event = rest.withUnsafeBytes {
-                    $0.loadUnaligned(as: (watch: Int32, mask: Int32, cookie: Int32, length: Int32).self)
-                }
-                let name = String(
-                    decoding: rest.dropFirst(16).prefix(Int(event.length)).prefix { $0 != 0 }, as: UTF8.self)
-                rest = rest.dropFirst(16 + Int(event.length))
-                if event.mask & IN_Q_OVERFLOW != 0 { frames += GuestFileReply.truncated.frame }
-                if event.mask & IN_IGNORED != 0, prefixes.removeValue(forKey: event.watch) == "" {
+        while frames.count < GuestFileRequest.mostBytes, let bytes = try readSome(descriptor) {
+            for event in InotifyEvent.all(in: bytes) {
+                let name = event.name
+                if event.mask.contains(.overflow) { frames += GuestFileReply.truncated.frame }
+                if event.mask.contains(.ignored), prefixes.removeValue(forKey: event.watch) == "" {
                     report(.remove, ".")
                 }
                 guard !name.isEmpty, let prefix = prefixes[event.watch],
-                    let change = Self.changes.first(where: { event.mask & $0.0 != 0 })?.1
+                    let change = Self.changes.first(where: { event.mask.rawValue & UInt32($0.0) != 0 })?.1
                 else { continue }
                 report(change, prefix + name)
-                guard isRecursive, event.mask & IN_ISDIR != 0 else { continue }
+                guard isRecursive, event.mask.contains(.isDirectory) else { continue }
                 // A new directory may have entries before its watch begins.
                 if change == .create { try add(prefix + name + "/") { report(.create, $0) } }
                 if change == .rename { remove(prefix + name + "/") }

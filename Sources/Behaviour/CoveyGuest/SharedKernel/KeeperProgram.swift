@@ -48,6 +48,7 @@ enum KeeperProgram {
         case .end(let slots):
             _ = kill(getppid(), SIGKILL)
             for slot in slots { try DeviceBridge(slot: slot)?.turnOff() }
+        case .measureLeftover: try writeAll(STDOUT_FILENO, Array("\(MemberGroup.leftover)".utf8))
         }
     }
 

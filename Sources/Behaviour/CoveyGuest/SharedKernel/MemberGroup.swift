@@ -23,6 +23,15 @@ struct MemberGroup: Equatable {
     /// The group that limits this agent's workload; nil if it has the whole VM.
     static var own: MemberGroup? { workload ?? Membership.current?.group }
 
+    /// The bytes of shared memory that are charged to groups which have been removed.
+    static var leftover: Int64 {
+        func present() -> Int64 { kernel.children.reduce(0) { $0 + $1.number("shmem", in: "memory.stat") } }
+        let before = present()
+        let total = kernel.number("shmem", in: "memory.stat")
+        // A member may allocate or free meanwhile. Too much is the safe error.
+        return max(total - min(before, present()), 0)
+    }
+
     let path: String
 
     init(path: String) { self.path = path }

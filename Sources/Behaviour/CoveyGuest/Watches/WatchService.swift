@@ -33,7 +33,7 @@ final class WatchService: Sendable {
     func note(_ paths: [String], of tag: String) {
         var seen: [String] = []
         for share in shares where share.serial == tag {
-            seen += paths.compactMap { $0.below(share.subpath) }.map { share.path + $0 }
+            seen += paths.compactMap { $0.subpath(below: share.subpath) }.map { share.path + $0 }
         }
         let isFirst = changed.withLock { [seen] waiting in
             defer { waiting += seen }
@@ -77,18 +77,9 @@ final class WatchService: Sendable {
         var raw = covey_watch_call()
         guard covey_next_watch_call(listener, &raw) == 0 else { return }
         var watch: Int32?
-        if let call = WatchCall(raw), shares.contains(where: { call.path.below($0.path) != nil }) {
+        if let call = WatchCall(raw), shares.contains(where: { call.path.subpath(below: $0.path) != nil }) {
             watch = try? mirror.watch(call.path, by: call.add)
         }
         _ = covey_answer_watch_call(listener, raw.id, watch ?? -1)
-    }
-}
-
-extension String {
-    /// What follows a directory in this path: empty, or a path with a leading slash. Nil if it is not within it.
-    fileprivate func below(_ directory: String) -> String? {
-        guard utf8.starts(with: directory.utf8) else { return nil }
-        let rest = utf8.dropFirst(directory.utf8.count)
-        return rest.isEmpty || rest.first == UInt8(ascii: "/") ? String(Substring(rest)) : nil
     }
 }

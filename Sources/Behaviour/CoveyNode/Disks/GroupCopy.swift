@@ -34,17 +34,12 @@ struct GroupCopy: Sendable {
         let directories = Dictionary(owners.map { ($0, copies.newDirectory(for: $0)) }) { first, _ in first }
         do {
             try await node.pool.run { for directory in directories.values { try makeFolder(directory) } }
-            try await body(try await inTurn(machines.sorted()[...], directories))
+            try await body(try await copies.turns.run(all: Set(machines)) { try await copy(to: directories) })
         } catch let error where !(error is FaultInjected) {
             for directory in directories.values { try await Task { try await copies.remove(directory) }.value }
             throw error
         }
         for directory in directories.values { try await copies.remove(directory) }
-    }
-
-    private func inTurn(_ waiting: ArraySlice<MachineID>, _ directories: [MachineID: String]) async throws -> Copies {
-        guard let next = waiting.first else { return try await copy(to: directories) }
-        return try await copies.turns.run(next) { try await inTurn(waiting.dropFirst(), directories) }
     }
 
     private func copy(to directories: [MachineID: String]) async throws -> Copies {

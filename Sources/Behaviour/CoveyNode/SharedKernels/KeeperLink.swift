@@ -18,14 +18,16 @@ final class KeeperLink: Sendable {
         self.guests = guests
     }
 
-    func run(_ command: KeeperCommand) async throws {
-        try await withDeadline(Self.limit, "waiting for the shared kernel") {
+    /// Returns its output.
+    @discardableResult
+    func run(_ command: KeeperCommand, within limit: Duration = KeeperLink.limit) async throws -> String {
+        try await withDeadline(limit, "waiting for the shared kernel") {
             try await self.finish(command, as: Self.freshID)
         }
     }
 
     /// Lasts as long as the member. The next daemon finds the same exec.
-    func waitForEnd(of member: String) async throws { try await finish(.wait(member), as: "wait-\(member)") }
+    func waitForEnd(of member: String) async throws { _ = try await finish(.wait(member), as: "wait-\(member)") }
 
     /// Starts a command that ends the keeper, and so has no result.
     func send(_ command: KeeperCommand) async throws {
@@ -42,18 +44,18 @@ final class KeeperLink: Sendable {
 
     private static var freshID: String { "\(UInt64.random(in: .min ... .max))" }
 
-    private func finish(_ command: KeeperCommand, as id: String) async throws {
+    private func finish(_ command: KeeperCommand, as id: String) async throws -> String {
         let session = try await session()
         let stream = try await begin(command, as: id, in: session)
-        var reason: [UInt8] = []
+        var printed: [UInt8] = []
         while let output = try await stream.next() {
-            if case .bytes(_, _, let bytes) = output { reason += bytes.prefix(1024 - reason.count) }
+            if case .bytes(_, _, let bytes) = output { printed += bytes.prefix(1024 - printed.count) }
             guard case .ended(let exit) = output else { continue }
             try await session.acknowledge(id)
-            if exit == .exited(0) { return }
-            if reason.isEmpty { reason = Array("status \(exit.code)".utf8) }
+            if exit == .exited(0) { return String(decoding: printed, as: UTF8.self) }
+            if printed.isEmpty { printed = Array("status \(exit.code)".utf8) }
         }
-        let text = String(decoding: reason.filter { (32..<127).contains($0) }, as: UTF8.self)
+        let text = String(decoding: printed.filter { (32..<127).contains($0) }, as: UTF8.self)
         throw CoveyError(.failure, "the shared kernel reports: \(text)")
     }
 

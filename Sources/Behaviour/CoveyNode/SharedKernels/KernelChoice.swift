@@ -198,6 +198,7 @@ extension KernelRecord {
     func obstacle(to newcomer: KernelTies, needing memory: ByteCount) -> String? {
         if freeMemory < memory {
             return "has \(freeMemory) of memory left for the \(memory) that it needs"
+                + (leftover.map { " (stopped containers have left \($0) in a tmpfs volume or /dev/shm)" } ?? "")
         }
         let mayCopy =
             newcomer.machine.spec.shares.allSatisfy(\.mayBeCopied) && newcomer.files == Set(newcomer.paths.keys)

@@ -43,10 +43,13 @@ struct KernelHook: PrestartHook, GuestConfigurationHook, ReconcileHook {
                 names.append(other.metadata.name)
             }
         }
-        let message =
+        var message =
             names.isEmpty
             ? "it is alone in a VM that was set up for sharing"
             : "it shares its VM with \(names.sorted().joined(separator: ", "))"
+        if let leftover = kernel.record.leftover {
+            message += "; stopped containers have left \(leftover) in a tmpfs volume or /dev/shm"
+        }
         try await vm.setCondition(.sharedKernel, .yes, reason: kernel.id, message, current: machine)
     }
 }

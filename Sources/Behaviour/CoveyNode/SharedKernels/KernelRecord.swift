@@ -54,6 +54,8 @@ struct KernelRecord: Codable, Sendable {
     /// The hot-plug slots that can take a bridge, and those that have one.
     var slots: [Int]
     var bridges: [Int] = []
+    /// The shared memory that former members have left, which counts against no member's limit. Nil for next to none.
+    var leftover: ByteCount?
     var members: [Member]
     var devices: [Device]
 
@@ -79,8 +81,8 @@ struct KernelRecord: Codable, Sendable {
         devices = kinds.map { Device(kind: $0, users: [GuestMember.first]) }
     }
 
-    /// The sum of the members' limits, each with its share of the guest's kernel.
-    var usedMemory: ByteCount { ByteCount(members.compactMap(\.memory?.bytes).reduce(0, +)) }
+    /// The sum of the members' limits, each with its share of the guest's kernel, and ``leftover``.
+    var usedMemory: ByteCount { ByteCount(members.compactMap(\.memory?.bytes).reduce(leftover?.bytes ?? 0, +)) }
     var freeMemory: ByteCount { ByteCount(max(memory.bytes - usedMemory.bytes, 0)) }
 
     func hasWritable(_ volume: VolumeID) -> Bool {

@@ -1,4 +1,5 @@
 internal import CoveyModel
+internal import CoveySystem
 internal import CoveyVMM
 
 /// What a VM has that others can share, and which VMs therefore belong in one kernel.
@@ -116,15 +117,6 @@ struct KernelTies: Sendable {
             if path.subpath(below: own) != nil { return path }
         }
         return nil
-    }
-}
-
-extension String {
-    /// What follows a directory in this path: empty, or a path with a leading slash. Nil if it is not within it.
-    func subpath(below directory: String) -> String? {
-        if self == directory { return "" }
-        let prefix = directory == "/" ? "" : directory
-        return utf8.starts(with: "\(prefix)/".utf8) ? String(Substring(utf8.dropFirst(prefix.utf8.count))) : nil
     }
 }
 

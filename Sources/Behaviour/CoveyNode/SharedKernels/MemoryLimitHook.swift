@@ -11,6 +11,8 @@ final class MemoryLimitHook: RunObserver, ReconcileHook {
     private static let backoff = Backoff(first: .seconds(4), ceiling: .seconds(120))
     /// After so many attempts, the memory is taken to be what the host has touched itself, as in a migration.
     private static let patience = 3
+    /// No event says that a file which a former member has left is deleted.
+    private static let leftoverInterval = Duration.seconds(15)
 
     private let vm: MachineContext
     private let drivers: Drivers
@@ -21,6 +23,7 @@ final class MemoryLimitHook: RunObserver, ReconcileHook {
     private var failures = 0
     /// Nil once the limit is as wanted.
     private var nextAttempt: Duration?
+    private var nextMeasurement = Duration.zero
 
     init(_ vm: MachineContext, drivers: Drivers, supervisor: any ProcessSupervisor) {
         self.vm = vm
@@ -39,6 +42,7 @@ final class MemoryLimitHook: RunObserver, ReconcileHook {
             let driver = try? drivers.named(run.vmm.handle.driver) as? any KernelSharingVMMDriver
         else { return }
         if record == nil { record = .some(try await RunRecord.read(of: vm.id, on: vm.node)) }
+        if let member = run.member { try await watchLeftover(as: member) }
         let kernel = run.member?.kernel
         guard let record = record ?? nil,
             let size = kernel == nil ? record.room.map({ _ in record.guestSize }) : kernel?.record.size
@@ -69,6 +73,17 @@ final class MemoryLimitHook: RunObserver, ReconcileHook {
             nextAttempt = vm.clock.uptime() + delay
             vm.alarms.wake(after: delay)
         }
+    }
+
+    /// The oldest member does it for all.
+    private func watchLeftover(as member: MemberVMM) async throws {
+        let record = member.kernel.record
+        guard record.leftover != nil, record.members.first?.name == member.member.name else { return }
+        if vm.clock.uptime() >= nextMeasurement {
+            try await member.kernel.refreshLeftover()
+            nextMeasurement = vm.clock.uptime() + Self.leftoverInterval
+        }
+        vm.alarms.wake(by: nextMeasurement)
     }
 
     private func askForMemory(_ amount: ByteCount, _ run: ActiveRun) {

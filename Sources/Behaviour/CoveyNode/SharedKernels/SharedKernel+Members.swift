@@ -114,7 +114,9 @@ extension SharedKernel {
                     if !member.isFirst { try await vmm().devices.removeChannel(named: member.name) }
                 }
             }
+            let leftover = record.members.count > 1 ? await measureLeftover(assumingAdded: member.memory) : nil
             await forget { record in
+                record.leftover = leftover
                 record.members.removeAll { $0.name == member.name }
                 for index in record.devices.indices { record.devices[index].users.remove(member.name) }
             }

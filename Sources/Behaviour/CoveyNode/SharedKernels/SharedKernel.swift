@@ -93,9 +93,11 @@ final class SharedKernel: Sendable {
 
     /// Changes the record and stores it.
     func update(_ change: @Sendable (inout KernelRecord) -> Void) async throws {
-        let before = record.members
+        let before = record
         state.withLock { change(&$0.record) }
-        if record.members != before { record.members.map(\.machine).forEach(wake) }
+        if record.members != before.members || record.leftover != before.leftover {
+            record.members.map(\.machine).forEach(wake)
+        }
         try await node.pool.run { [record, directory = node.layout.kernel(id)] in try record.write(in: directory) }
     }
 
@@ -172,7 +174,8 @@ final class SharedKernel: Sendable {
         guard !isGone else { return }
         let ends = state.withLock { state in
             let record = state.record
-            let isNeeded = record.members.contains { !$0.isFirst || $0.isFrozen || record.isAltered }
+            let isChanged = record.isAltered || record.leftover != nil
+            let isNeeded = record.members.contains { !$0.isFirst || $0.isFrozen || isChanged }
             guard state.reservations == 0, !isNeeded else { return false }
             state.record.isOpen = false
             return true

@@ -116,6 +116,7 @@ final class SharedKernels: Sendable {
     func reserve(kernelOf id: MachineID) async throws -> SharedKernel? {
         try await opening.run(id) {
             guard let kernel = kernel(of: id) else { return try await share(id) }
+            try await kernel.refreshLeftover()
             if kernel.reserve() { return kernel }
             await kernel.tidy()
             return nil

@@ -1,5 +1,6 @@
 internal import CoveyGuestProtocol
 internal import CoveyModel
+internal import CoveySystem
 internal import CoveyVMM
 
 /// How a run's shares reach its guest.

@@ -60,12 +60,24 @@ struct ShareServers: Sendable {
     /// Has the members that read what a newcomer writes reach it through the newcomer's servers, for common locks.
     /// A member that does not respond keeps its mounts.
     func remountReaders(in kernel: SharedKernel, for layout: ShareLayout) async {
+        for member in kernel.record.members where !member.isFrozen {
+            await remount(member, in: kernel, through: layout.servers)
+        }
+    }
+
+    /// The same for a member that was paused while others joined.
+    func catchUp(_ member: KernelRecord.Member, in kernel: SharedKernel) async {
+        let missed = kernel.record.devices.filter { !$0.users.isEmpty && !$0.users.contains(member.name) }
+        await remount(member, in: kernel, through: missed.compactMap(\.server))
+    }
+
+    private func remount(_ member: KernelRecord.Member, in kernel: SharedKernel, through servers: [ShareLayout.Server])
+        async
+    {
         let present = kernel.record.devices.compactMap(\.server)
-        for server in layout.servers where !server.folder.readOnly {
-            for member in kernel.record.members where !member.isFrozen {
-                do { try await remount(member, in: kernel, through: server, among: present) } catch {
-                    kernel.warn("a reader keeps its own locks", error)
-                }
+        for server in servers where !server.folder.readOnly {
+            do { try await remount(member, in: kernel, through: server, among: present) } catch {
+                kernel.warn("a reader keeps its own locks", error)
             }
         }
     }

@@ -26,7 +26,7 @@ struct ReaderCopies: Sendable {
         do {
             try await node.pool.run { for path in drafts.values + [directory] { try makeFolder(path) } }
             try await copies.idle.requireRoom(for: [], and: Array(writers.keys), in: node.layout.diskCopies)
-            instant = try await inTurn(drafts.keys.sorted()[...], writers, paths)
+            instant = try await copies.turns.run(all: Set(drafts.keys)) { try await copy(from: writers, to: paths) }
             try await node.pool.run {
                 for (volume, draft) in paths { try check("rename", draft) { rename(draft, path(of: volume)) } }
             }
@@ -43,12 +43,7 @@ struct ReaderCopies: Sendable {
         if fileExists(directory) { try await node.pool.run { @Sendable () throws in try removeTree(directory) } }
     }
 
-    private func inTurn(_ waiting: ArraySlice<MachineID>, _ writers: [VolumeID: MachineID], _ paths: [VolumeID: String])
-        async throws -> Timestamp
-    {
-        if let next = waiting.first {
-            return try await copies.turns.run(next) { try await inTurn(waiting.dropFirst(), writers, paths) }
-        }
+    private func copy(from writers: [VolumeID: MachineID], to paths: [VolumeID: String]) async throws -> Timestamp {
         var work: GroupPause.Work = []
         defer { for (guest, _) in work { guest.lease.release() } }
         for writer in Set(writers.values).sorted() {

@@ -134,8 +134,10 @@ extension Container {
         machine.spec.networks.reduce(into: [:]) { endpoints, attachment in
             guard let network = networks.first(where: { $0.metadata.id == attachment.networkID }) else { return }
             let (four, six) = (attachment.address?.description ?? "", attachment.address6?.description ?? "")
+            let options = saved["EndpointOptions"]
             endpoints[network.dockerName] = .fields([
-                "NetworkID": network.metadata.id.docker, "EndpointID": id, "DriverOpts": JSONValue.null,
+                "NetworkID": network.metadata.id.docker, "EndpointID": id,
+                "DriverOpts": options?[network.dockerName] ?? options?[network.metadata.id.docker] ?? JSONValue.null,
                 "Aliases": attachment.aliases.filter { $0 != machine.spec.runtime?.hostname || !addsHostname }
                     .unlessEmpty,
                 "DNSNames": [name] + attachment.aliases,

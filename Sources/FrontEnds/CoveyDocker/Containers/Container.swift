@@ -7,6 +7,8 @@ internal import CoveyModel
 struct Container: Sendable {
     /// Holds what a client has sent that the spec has no place for, and the image's part of the configuration.
     static let annotation = "docker"
+    /// Holds the fields of `HostConfig` that were updated, as JSON.
+    static let updatesLabel = "covey.docker.updates"
 
     let machine: VirtualMachine
     let saved: JSONValue
@@ -23,7 +25,10 @@ struct Container: Sendable {
     var vm: String { "\(machine.metadata.id)" }
     var name: String { machine.metadata.name }
     var config: JSONValue { saved["Config"] ?? [:] }
-    var hostConfig: JSONValue { saved["HostConfig"] ?? [:] }
+    var hostConfig: JSONValue { .object((saved["HostConfig"] ?? [:]).members.merging(updates) { $1 }) }
+    var updates: [String: JSONValue] {
+        machine.metadata.labels[Self.updatesLabel].flatMap { JSONValue(bytes: $0.utf8) }?.members ?? [:]
+    }
     var image: String { config["Image"]?.text ?? machine.spec.image }
     var imageID: String { saved["Image"]?.text ?? "" }
     /// Whether its VM has memory for the kernel on top of its limit. Those of release 0.2 do not.

@@ -20,6 +20,9 @@ struct ContainerCreation {
         try call.checkPlatform(image.spec.architecture)
         var request = try await translate(body, image)
         try await joinNamespaces(&request)
+        if try request.host.text("UTSMode") == "host" {
+            request.vm.runtimeOptions.hostname = try await call.server.ownClient().nodes.local().metadata.name
+        }
         if case .guest = call.caller, request.vm.runtimeOptions.reachesHost {
             request.vm.runtimeOptions.reachesHost = false
             request.warnings.append("host-gateway answers only after covey network set NETWORK --host-access")
@@ -85,18 +88,10 @@ struct ContainerCreation {
             remedy: "remove or rename it")
     }
 
-    /// A name that DNS has already needs no entry, and then follows a replacement of the other container.
     private func add(link: String, to vm: inout MachineRequest) async throws {
         let (name, alias) = link.halves(":")
-        let (other, own) = (try await call.container(name), vm.networks?.map(\.network) ?? ["default"])
-        guard let common = other.machine.spec.networks.first(where: { own.contains($0.network) }),
-            let address = common.address
-        else {
-            throw CoveyError(
-                .invalid, "cannot link to \(name), which is on another network", remedy: "join a common network")
-        }
-        guard !([other.name] + common.aliases).contains(alias ?? name) else { return }
-        vm.runtimeOptions.extraHosts.append(try parsed("\(alias ?? name)=\(address)", "Links", ExtraHost.init))
+        let networks = vm.networks?.map(\.network) ?? ["default"]
+        try await ContainerLink(to: call.container(name), as: alias ?? name, from: networks).add(to: &vm)
     }
 
     private func inherited(by body: Fields) async throws -> [(MachineSpec, readOnly: Bool)] {

@@ -38,7 +38,12 @@ extension ContainerRequest {
             addsHostname = true
         }
         links = try host.texts("Links") + names.flatMap { try endpoints.object($0).texts("Links") }
-        if host.given["Links"] != nil { warnings.append("Links add host names, but no environment variables") }
+        for name in names {
+            endpointOptions[name] = try endpoints.object(name).pairs("DriverOpts").unlessEmpty
+        }
+        if !endpointOptions.isEmpty {
+            warnings.append("DriverOpts has no effect: there is one network driver; use --sysctl for an interface")
+        }
         // Nil also works on a host without networking.
         vm.networks = attachments == [NetworkAttachment(network: "default")] ? nil : attachments
     }
@@ -89,7 +94,6 @@ extension NetworkAttachment {
     init(_ network: String, endpoint: Fields) throws {
         self.init(network: network)
         let addresses = try endpoint.object("IPAMConfig")
-        try endpoint.refuse("DriverOpts", because: "there is one network driver, without options")
         try addresses.refuse("LinkLocalIPs", because: "a container has one address of each version on a network")
         address = try addresses.text("IPv4Address").map { try parsed($0, "IPv4Address", IPv4Address.init) }
         address6 = try addresses.text("IPv6Address").map { try parsed($0, "IPv6Address", IPv6Address.init) }

@@ -20,6 +20,8 @@ struct ContainerRequest {
     var volumeOptions: [String: VolumeOptions]
     /// See ``Container/boundVolumes``.
     var boundVolumes: [String: String] = [:]
+    /// The driver options of its endpoints, by the client's names of the networks.
+    var endpointOptions: [String: [String: String]] = [:]
     /// Whether the host name was added to the aliases.
     var addsHostname = false
 
@@ -45,6 +47,9 @@ struct ContainerRequest {
         try addLifecycle()
         try addHealthCheck()
         try addMounts(socket: settings.socket, inheriting: inherited)
+        if let driver = try host.text("VolumeDriver"), driver != "local", !vm.volumes.isEmpty {
+            throw CoveyError(.notFound, "there is no volume driver \(driver)", remedy: "use local")
+        }
         try addNetworks()
         try addPorts()
         try addResolver()
@@ -173,7 +178,7 @@ struct ContainerRequest {
         let saved = JSONValue.fields([
             "Config": merged, "HostConfig": host.given, "Image": imageID, "EntrypointLength": entrypoint.count,
             "AddsKernelMemory": true, "BoundVolumes": boundVolumes.unlessEmpty,
-            "AddsHostname": addsHostname ? true : nil,
+            "AddsHostname": addsHostname ? true : nil, "EndpointOptions": endpointOptions.unlessEmpty,
         ])
         vm.annotations = [Container.annotation: try saved.encoded()]
     }

@@ -94,6 +94,12 @@ enum ContainerRoutes {
         if change.memory != nil, container.machine.isUp {
             warnings.append("the memory changes at the container's next start")
         }
+        var updates = body.given.filter { HostOptions.updatable.contains($0.key) }
+        if change.restart == nil { updates["RestartPolicy"] = nil }
+        if !updates.isEmpty {
+            let all = JSONValue.object(container.updates.merging(updates) { $1 })
+            change.labels = [Container.updatesLabel: try all.encoded()]
+        }
         if !change.isEmpty { _ = try await call.client.machines.update(container.vm, change) }
         try await call.reply(fields: ["Warnings": warnings])
     }

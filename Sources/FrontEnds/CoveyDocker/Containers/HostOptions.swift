@@ -8,17 +8,23 @@ enum HostOptions {
         "LogConfig", "Memory",
         "Mounts", "NanoCpus", "NetworkMode", "PortBindings", "PublishAllPorts", "ReadonlyRootfs", "RestartPolicy",
         "ShmSize", "StorageOpt", "Sysctls", "Tmpfs", "Ulimits", "Dns", "DnsOptions", "DnsSearch", "GroupAdd",
-        "VolumesFrom", "IpcMode", "PidMode", "Devices",
+        "VolumesFrom", "VolumeDriver", "IpcMode", "PidMode", "UTSMode", "Devices",
         // Root has every right inside its VM.
         "CapAdd", "Privileged", "DeviceCgroupRules",
     ]
+
+    /// What an update may change, so that an inspect shows it.
+    static var updatable: Set<String> {
+        Set(warned.keys).subtracting(["CgroupnsMode", "CapDrop", "MaskedPaths", "ReadonlyPaths", "SecurityOpt"])
+            .union(["Memory", "RestartPolicy"])
+    }
 
     /// Values that ask for what a VM has anyway.
     private static let defaults: [String: [JSONValue]] = [
         "CgroupnsMode": ["private"], "Isolation": ["default"],
         "MemorySwap": [.integer(-1)],
         "MemorySwappiness": [.integer(-1)], "PidsLimit": [.integer(-1)], "Runtime": ["runc", "covey"],
-        "VolumeDriver": ["local"], "UsernsMode": ["host"],
+        "UsernsMode": ["host"],
     ]
 
     private static let warned = table([
@@ -30,7 +36,7 @@ enum HostOptions {
     ])
 
     private static let refused = table([
-        "Cgroup CgroupParent UTSMode":
+        "Cgroup CgroupParent":
             "a container does not run in the host's kernel; omit the option, or run the program on the host",
         "DeviceRequests":
             "a VM has its own /dev, with FUSE, TUN and loop devices; omit the option",
@@ -51,6 +57,10 @@ enum HostOptions {
         }
         if try host.text("IpcMode") == "host" {
             warnings.append("the host's IPC namespace is not joined: the container has its own, with a large /dev/shm")
+        }
+        if let mode = try host.text("UTSMode") {
+            guard mode == "host" else { throw CoveyError(.invalid, "invalid UTS mode \(mode)", remedy: "use host") }
+            warnings.append("the host's UTS namespace is not joined: the container gets the node's name")
         }
         for device in try host.objects("Devices") {
             let source = try device.text("PathOnHost") ?? ""

@@ -20,6 +20,8 @@ struct DockerImage: Sendable {
     var size: Int64 { record.status.allocated?.bytes ?? 0 }
     var created: Timestamp { records.map(\.metadata.createdAt).min() ?? record.metadata.createdAt }
 
+    private var origin: CommitOrigin? { records.lazy.compactMap(CommitOrigin.init(of:)).first }
+
     private var digests: [String] {
         let pulled = records.filter(\.spec.isPulled).compactMap(\.status.origin)
         return Set(
@@ -33,14 +35,16 @@ struct DockerImage: Sendable {
 
     var summary: JSONValue {
         common.with([
-            "ParentId": "", "Created": created.seconds, "Labels": labels.unlessEmpty, "SharedSize": -1,
+            "ParentId": origin?.parent ?? "", "Created": created.seconds, "Labels": labels.unlessEmpty,
+            "SharedSize": -1,
             "Containers": -1,
         ])
     }
 
     var details: JSONValue {
         common.with([
-            "Parent": "", "Created": "\(created)",
+            "Parent": origin?.parent ?? "", "Container": origin?.container,
+            "ContainerConfig": origin.map { ["Image": $0.parentName] }, "Created": "\(created)",
             "Metadata": ["LastTagTime": "\(record.status.namedAt ?? record.metadata.createdAt)"],
             "Config": record.status.configuration.oci.with(["OnBuild": JSONValue.null]), "Os": "linux",
             "Architecture": record.spec.architecture.goName,

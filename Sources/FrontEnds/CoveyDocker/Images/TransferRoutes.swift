@@ -135,15 +135,17 @@ enum TransferRoutes {
         let keys = ImageConfiguration().oci.members.keys
         let config = container.fullConfig.members.merging(body.given) { $1 }.filter { keys.contains($0.key) }
         let changed = try ImageChanges.apply(call.all("changes"), to: config)
+        let labels = CommitOrigin(container).labels
         let image: Image
-        do { image = try await call.client.commit(container.machine, as: changed) } catch  where container.machine.isUp
+        do { image = try await call.client.commit(container.machine, as: changed, labels: labels) } catch
+            where container.machine.isUp
         {
             // The copy ends with the container's command, and is then made from the stopped disk.
             guard
                 (try? await call.client.machines.wait(container.machine.metadata.id, within: .seconds(10)) { !$0.isUp })
                     != nil
             else { throw error }
-            image = try await call.client.commit(container.machine, as: changed)
+            image = try await call.client.commit(container.machine, as: changed, labels: labels)
         }
         if let name { try await call.client.images.adopt(image, as: name.familiar) }
         try await call.reply(fields: ["Id": image.dockerID], status: .created)

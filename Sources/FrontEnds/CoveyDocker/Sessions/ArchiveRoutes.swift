@@ -14,6 +14,7 @@ enum ArchiveRoutes {
         Route("GET|HEAD /containers/*/archive", streams: true, download),
         Route("PUT /containers/*/archive", streams: true, upload),
         Route("GET /containers/*/export", streams: true, export),
+        Route("GET /containers/*/changes", streams: true, changes),
     ]
 
     private static func path(_ call: Call) throws -> String {
@@ -23,13 +24,15 @@ enum ArchiveRoutes {
 
     private static func download(_ call: Call) async throws {
         let (container, path, exchange) = (try await call.container(), try path(call), call.exchange)
-        let (start, described) = (Guarded([UInt8]()), Guarded(HTTPFields?.none))
+        let start = Guarded([UInt8]())
+        let scanner = Guarded(TarScanner())
+        let described = Guarded(HTTPFields?.none)
         do {
             try await call.client.streams.pack(container.vm, PackWish(path: path)) { piece in
                 guard case .bytes(let bytes) = piece else { return }
                 if exchange.hasBegun { return try await exchange.stream(bytes, type: Call.tar) }
                 start.use { $0 += bytes }
-                guard let entry = try TarEntry.first(in: start.use { $0 }) else { return }
+                guard let entry = try scanner.use({ try $0.feed(bytes) }).first else { return }
                 let headers = try describe(entry, at: path)
                 if exchange.head.method == .get {
                     return try await exchange.stream(start.use { $0 }, type: Call.tar, headers: headers)
@@ -76,6 +79,14 @@ enum ArchiveRoutes {
             }
         }
         try await call.done(.ok)
+    }
+
+    private static func changes(_ call: Call) async throws {
+        let machine = try await call.container().machine
+        let now = try await RootListing(of: machine, call.client)
+        let image = machine.spec.imageID.map { "\($0)" } ?? machine.spec.image
+        let before = try await call.client.withUnusedRoot(of: image) { try await RootListing(of: $0, call.client) }
+        try await call.reply(now.changes(since: before).map { JSONValue.fields(["Path": $0, "Kind": $1.rawValue]) })
     }
 
     private static func export(_ call: Call) async throws {

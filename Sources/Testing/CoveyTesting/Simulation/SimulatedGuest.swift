@@ -228,6 +228,7 @@ package final class SimulatedSession: GuestSession {
     }
 
     package func configure(_ configuration: GuestConfiguration) async throws -> GuestConfigured {
+        try host.check("configure")
         let first = try guest { guest in
             if guest.configured { return false }
             guest.configured = true

@@ -106,10 +106,12 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
     }
 
     /// Deletes a VM whose first start failed, and fails its creation and any fork or snapshot that waits for it.
-    func failCreation(_ error: CoveyError) async throws {
+    /// Returns whether the VM was being created.
+    @discardableResult
+    func failCreation(_ error: CoveyError) async throws -> Bool {
         try await refresh()
         let creations: Set<OperationKind> = [.createMachine, .cloneMachine]
-        guard operations.values.contains(where: { creations.contains($0.spec.kind) }) else { return }
+        guard operations.values.contains(where: { creations.contains($0.spec.kind) }) else { return false }
         let failing: Set<OperationKind> = [.createMachine, .cloneMachine, .forkMachine, .snapshotMachine]
         for operation in operations.values.filter({ failing.contains($0.spec.kind) }) {
             try await update(operation) { status in
@@ -119,6 +121,7 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
             operations[operation.metadata.id] = nil
         }
         try await vm.store.updateSpec { $0.markDeleted(because: .failedCreation) }
+        return true
     }
 
     /// Ends the requests for a VM whose disks have not arrived, since its worker does nothing else until they do.

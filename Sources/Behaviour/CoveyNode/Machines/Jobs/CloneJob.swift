@@ -22,7 +22,8 @@ struct CloneJob: MachineJob {
         if case .failure(let error) = result {
             vm.logger.error("cannot copy the disk", metadata: ["error": "\(error)"])
             if error.isOutage || error.code == .cancelled { return vm.alarms.wake(after: .seconds(1)) }
-            return try await operations.failCreation(error)
+            try await operations.failCreation(error)
+            return
         }
         try vm.faults.reach("clone.copied")
         let machine = try await vm.store.load()

@@ -114,7 +114,7 @@ final class RunCleanup {
     func conclude(setupError: CoveyError? = nil) async throws {
         let machine = try await vm.store.updateStatus { status in
             guard status.phase == .stopping || status.phase == .unknown else { return }
-            let failed = [.crashed, .vmmDied, .unhealthy].contains(status.lastEnd)
+            let failed = [.crashed, .vmmDied, .unhealthy, .startFailed].contains(status.lastEnd)
             try status.move(to: failed ? .failed : .stopped)
             status.pid = nil
         }
@@ -196,7 +196,8 @@ final class RunCleanup {
                 status.lastError = CoveyError(
                     .failure, "health check failed: \(reason ?? "no reason reported")",
                     remedy: "review the --health check: covey vm inspect")
-            case .programExited, .stopped, .poweredOff, .rebooted, .startFailed, .hostDown, .suspended:
+            case .startFailed: status.lastError = ended.setupError
+            case .programExited, .stopped, .poweredOff, .rebooted, .hostDown, .suspended:
                 status.lastError = nil
             }
             for type in [

@@ -191,7 +191,10 @@ final class RunSupervisor {
             try await storeUnreachable(problem)
             guard !hello.configured || machine.status.needsIdentity, problem.isPermanent else { return }
             run.note(.setupFailed(problem))
-            try await operations.failCreation(problem)
+            let isDeleted = try await operations.failCreation(problem)
+            // Its workload will never start, and it must not keep its volumes and ports.
+            guard !isDeleted, !hello.configured, run.state.stop == nil else { return }
+            try await send(.stopRequested(.kill, because: .startFailed, grace: .zero), to: run)
         }
     }
 
