@@ -124,8 +124,9 @@ class Order(Case):
     def test_a_failed_start_holds_nothing(self):
         run("docker create --name early --mount source=data,target=/d,volume-subpath=part busybox ls -d /d")
         self.assertIn("subpath", run("docker start early", code=1))
-        eventually(lambda: inspect("early")["State"]["ExitCode"] == 128)
-        self.assertIn("subpath", inspect("early")["State"]["Error"])
+        state = inspect("early")["State"]
+        self.assertEqual((state["Status"], state["ExitCode"]), ("created", 128))
+        self.assertIn("subpath", state["Error"])
         run("docker run --rm -v data:/d busybox mkdir /d/part")
         self.assertEqual(run("docker start -a early"), "/d")
 

@@ -53,7 +53,9 @@ struct Container: Sendable {
         if machine.spec.deleting { return "removing" }
         if machine.isPaused { return "paused" }
         if machine.isUp { return "running" }
-        guard machine.status.startedAt != nil else { return "created" }
+        // The agent's version is stored when a command first starts.
+        let hasNeverRun = machine.status.lastEnd == .startFailed && machine.status.agentVersion == nil
+        guard machine.status.startedAt != nil, !hasNeverRun || machine.willRunAgain else { return "created" }
         return machine.willRunAgain ? "restarting" : "exited"
     }
 
