@@ -67,7 +67,7 @@ func translate(_ json: String) throws -> ContainerRequest {
         #expect(request.vm.volumes == [VolumeMount(volume: "v", path: "/part")])
         let views = request.vm.runtimeOptions.volumeViews.map { "\($0.subpath) \($0.path) \($0.readOnly)" }
         #expect(views == ["/a/b /part false", " /www true", " /data false"])
-        #expect(request.vm.shares.map { "\($0.hostPath) \($0.readOnly)" } == ["/srv/c true"])
+        #expect(request.vm.shares.map { "\($0.hostPath) \($0.subpath ?? "") \($0.readOnly)" } == ["/srv /c true"])
         #expect(request.boundVolumes == ["/b": "b"])
         #expect(throws: CoveyError.self) {
             try translate(

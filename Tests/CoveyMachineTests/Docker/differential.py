@@ -21,7 +21,7 @@ from support import HERE, Case, eventually, run
 MEANT = {
     "a container that writes to the mounts of two VMs, or does not fit": "both engines get the remedy, and a new try",
     "a container that reads the volumes of two VMs": "its mounts are not compared",
-    "locks in a bind mount that containers of two groups have": "they are not compared after a warning",
+    "locks in a bind mount of two groups, or on a file that was open before its writer joined": "they are not compared after a warning",
     "`update --memory`": "a container is stopped for it",
     "`cp` of a paused container": "it is not generated",
     "the default network": "only containers on other networks look up names",

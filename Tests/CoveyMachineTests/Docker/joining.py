@@ -192,6 +192,32 @@ class Ties(Case):
         device = "stat -c %d /d/lock"
         eventually(lambda: sh("reader", device) == sh("writer", device))
 
+    def test_a_reader_is_told_of_a_file_that_keeps_its_own_locks(self):
+        self.write("lock", "")
+        start("idle", f"-v {self.directory}:/d:ro")
+        start("holder", f"-v {self.directory}:/d:ro --network container:idle", "sh -c 'exec sleep 900 3</d/lock'")
+        start("writer", f"-v {self.directory}:/d --network container:idle")
+
+        def separate(name):
+            return [each["message"] for each in status(name)["conditions"] if each["type"] == "SeparateLocks"]
+
+        self.assertIn("/d/lock", eventually(lambda: separate("holder"))[0])
+        self.assertEqual(separate("idle"), [])
+        run("docker restart holder")
+        self.assertEqual(separate("holder"), [])
+        self.assertEqual(sh("holder", "stat -Lc %d /proc/$(pidof sleep)/fd/3"), sh("writer", "stat -c %d /d/lock"))
+
+    def test_a_subpath_of_a_bind_volume_stays_within_it(self):
+        self.write("private/key", "")
+        self.write("volume/part/file", "part")
+        run(f"docker volume create -o type=none -o o=bind -o device={self.directory}/volume bound")
+        run(f"docker run --rm -v bound:/b busybox sh -c 'ln -s {self.directory}/private /b/far; ln -s .. /b/up'")
+        part = "--mount source=bound,target=/p,volume-subpath="
+        for subpath, code in (("missing", 127), ("far", 125), ("up", 125)):
+            self.assertIn("subpath", run(f"docker run --rm {part}{subpath} busybox ls /p", code=code))
+        start("first", f"{part}part")
+        self.assertEqual(run("docker run --rm --volumes-from first busybox cat /p/file"), "part")
+
     def test_what_the_vm_provides(self):
         provided = "--device /dev/net/tun --device /dev/kmsg -v /dev/fuse:/dev/fuse -v /lib/modules:/lib/modules:ro"
         run(f"docker run --rm --ipc host {provided} busybox sh -c 'ls /dev/net/tun /dev/fuse /lib/modules/$(uname -r)'")

@@ -125,7 +125,8 @@ class Sequence:
             subpath = self.maybe(0.15, "sub") if source in VOLUMES and self.containers else None
             mounts.append(Mount(source, f"/m{index}", self.random.random() < 0.4, subpath or ""))
         made = Container(
-            f"c{number}",
+            # A name of hexadecimal digits could be the start of an id.
+            f"k{number}",
             mounts,
             self.maybe(0.7, *HELD),
             self.maybe(0.2, "1000", "postgres:postgres"),

@@ -75,6 +75,14 @@ class Watching(Case):
         run(f"covey run --rm --share {self.directory}/d:/d busybox:latest rmdir /d/package")
         expect("40000200 /d/package")
 
+    def test_a_subpath_of_a_bind_volume_has_events(self):
+        self.write("part/file", "")
+        run(f"docker volume create -o type=none -o o=bind -o device={self.directory} bound")
+        expect = self.watch("--mount source=bound,target=/d,volume-subpath=part", "/d")
+        (self.directory / "beside").mkdir()
+        (self.directory / "part/package").mkdir()
+        expect("40000100 /d/package")
+
     def test_the_guests_own_changes_keep_their_events(self):
         self.write("a", "")
         self.write("b", "")

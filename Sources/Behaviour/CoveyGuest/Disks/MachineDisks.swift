@@ -13,6 +13,11 @@ enum MachineDisks {
         let mount = requested.resolved
         do throws(SystemError) {
             try put(mount)
+        } catch  where !mount.subpath.isEmpty && error.isErrno(ENOENT) {
+            // Docker's CLI chooses its exit code by these words.
+            throw CoveyError(
+                .notFound, "the subpath \(mount.subpath) of the volume at \(mount.path): no such file or directory",
+                remedy: "create it in the volume first")
         } catch  where ![.ext4, .raw, .memory].contains(mount.content) {
             throw CoveyError(
                 error.isErrno(ENODEV) ? .unsupported : .failure,
@@ -20,11 +25,6 @@ enum MachineDisks {
                 remedy: error.isErrno(ENODEV)
                     ? "the VM's kernel has no virtiofs; choose one that has it (covey kernel inspect)"
                     : "check the VM's console (covey logs --console)")
-        } catch  where !mount.subpath.isEmpty && error.isErrno(ENOENT) {
-            // Docker's CLI chooses its exit code by these words.
-            throw CoveyError(
-                .notFound, "the subpath \(mount.subpath) of the volume at \(mount.path): no such file or directory",
-                remedy: "create it in the volume first")
         } catch {
             throw CoveyError(
                 .failure, "the disk \(mount.serial) could not be mounted at \(mount.path): \(error)",

@@ -81,11 +81,7 @@ extension MachineDisks {
     /// Puts a disk that was plugged in where it is to be seen.
     /// Errors: ``ErrorCode/unavailable`` while the kernel does not see it, ``ErrorCode/failure``.
     static func plug(_ disk: GuestMount) throws(CoveyError) {
-        if disk.content == .share {
-            do throws(SystemError) { return try ShareMounts.replace(with: disk.resolved) } catch {
-                throw error.coveyError
-            }
-        }
+        if disk.content == .share { return try ShareMounts.replace(with: disk.resolved) }
         PluggedDisks.loadDrivers()
         guard self.disk(disk.serial) != nil else {
             throw CoveyError(.unavailable, "the guest does not see disk \(disk.serial) yet")

@@ -36,12 +36,38 @@ enum ShareMounts {
         } _: { root throws(SystemError) in
             // The host serves a single file as a directory that holds it under a fixed name.
             let file = "\(root)/\(COVEY_SERVED_FILE)"
-            try bind(mount.subpath.isEmpty && fileExists(file) ? file : root + mount.subpath, mount)
+            try bind(mount.subpath.isEmpty && fileExists(file) ? file : StagedMount.part(mount, of: root), mount)
         }
     }
 
     /// Mounts a share over files that another server has provided so far. The mounts below its path stay visible.
-    static func replace(with mount: GuestMount) throws(SystemError) {
+    ///
+    /// Errors: ``ErrorCode/conflict``, after it is mounted, if a process has one of those files open.
+    static func replace(with mount: GuestMount) throws(CoveyError) {
+        let old = device(of: mount.path)
+        do throws(SystemError) { try mountOver(mount) } catch { throw error.coveyError }
+        guard let old, old != device(of: mount.path), let file = fileInUse(on: old, below: mount.path) else { return }
+        throw CoveyError(.conflict, "it had \(file) open already")
+    }
+
+    private static func device(of path: String) -> dev_t? {
+        var facts = stat()
+        return stat(path, &facts) == 0 ? facts.st_dev : nil
+    }
+
+    /// A regular file that the workload has open.
+    private static func fileInUse(on device: dev_t, below directory: String) -> String? {
+        for process in Membership.current?.processes ?? [] {
+            for link in ((try? listFolder("/proc/\(process)/fd")) ?? []).map({ "/proc/\(process)/fd/\($0)" }) {
+                guard let path = try? linkTarget(link), path.subpath(below: directory) != nil else { continue }
+                var facts = stat()
+                if stat(link, &facts) == 0, facts.st_dev == device, facts.st_mode & S_IFMT == S_IFREG { return path }
+            }
+        }
+        return nil
+    }
+
+    private static func mountOver(_ mount: GuestMount) throws(SystemError) {
         let paths = ((try? readText("/proc/self/mounts")) ?? "")[...].parts(10).compactMap {
             $0.parts(32).dropFirst().first
         }

@@ -22,12 +22,17 @@ enum StagedMount {
 
     /// Mounts the part of a volume that a mount names. It stays writable, to be seeded.
     static func bind(part mount: GuestMount, of volume: String) throws(SystemError) {
+        try bind(part(mount, of: volume), at: mount.path)
+    }
+
+    /// The real path of the part that a mount names. Errors: it is missing, or a link leads out of the volume.
+    static func part(_ mount: GuestMount, of volume: String) throws(SystemError) -> String {
         let source = resolvedPath(volume + mount.subpath)
         guard "\(source)/".utf8.starts(with: "\(volume)/".utf8) else {
             throw SystemError("find", "the subpath \(mount.subpath) within the volume", errno: EXDEV)
         }
         guard fileExists(source) else { throw SystemError("find", "the subpath \(mount.subpath)", errno: ENOENT) }
-        try bind(source, at: mount.path)
+        return source
     }
 
     /// Mounts a file or a directory, and creates the mount point.

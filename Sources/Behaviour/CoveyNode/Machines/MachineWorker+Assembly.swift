@@ -44,7 +44,7 @@ extension MachineWorker {
             SharesHook(vm, servers: shares),
             KernelHook(vm: vm, machines: services.machines),
             MemoryLimitHook(vm, drivers: drivers, supervisor: host.supervisor),
-            PausedReaderHook(vm, servers: shares),
+            ReaderLocksHook(vm, servers: shares),
             InterfacesHook(vm, kernels: services.kernels, networks: networks),
             HostnameHook(vm, networks: networks),
             HotplugHook(

@@ -32,6 +32,9 @@ struct ShareLayout: Hashable, Codable, Sendable {
         var folder: SharedFolder
         /// The server's process; nil without one.
         var process: String?
+
+        /// Where the server has ``SharedFolder/hostPath``.
+        var hostSubpath: String { String(Substring(subpath.utf8.dropLast(folder.subpath?.utf8.count ?? 0))) }
     }
 
     /// The servers that the run starts.
@@ -74,13 +77,14 @@ struct ShareLayout: Hashable, Codable, Sendable {
             let usable = ((present ?? []) + servers).filter {
                 folder.bind && $0.folder.bind && $0.folder.uid == folder.uid
             }
+            let part = folder.subpath ?? ""
             if let (cover, subpath) = Self.cover(of: server, among: usable) {
-                mounts.append(Mount(cover, subpath: subpath, folder: folder))
+                mounts.append(Mount(cover, subpath: subpath + part, folder: folder))
             } else {
                 servers.append(server)
-                mounts.append(Mount(server, subpath: "", folder: folder))
+                mounts.append(Mount(server, subpath: part, folder: folder))
             }
-            if let source { addMounts(within: folder, source, of: usable, machine.spec) }
+            if let source { addMounts(within: folder, at: source.path + part, of: usable, machine.spec) }
         }
         servers.sort { $0.index < $1.index }
     }
@@ -98,10 +102,10 @@ struct ShareLayout: Hashable, Codable, Sendable {
 
     /// Mounts the parts of a share that are written through other servers, unless the VM has covered them.
     private mutating func addMounts(
-        within folder: SharedFolder, _ source: ShareSource, of servers: [Server], _ spec: MachineSpec
+        within folder: SharedFolder, at real: String, of servers: [Server], _ spec: MachineSpec
     ) {
         for server in servers where !server.folder.readOnly {
-            if let part = Self.part(of: folder, at: source.path, through: server, spec) { mounts.append(part) }
+            if let part = Self.part(of: folder, at: real, through: server, spec) { mounts.append(part) }
         }
     }
 
@@ -115,6 +119,7 @@ struct ShareLayout: Hashable, Codable, Sendable {
         let inner = own.filter { $0.subpath(below: folder.path)?.isEmpty == false }
         var part = folder
         part.hostPath = real + subpath
+        part.subpath = nil
         part.path = folder.path + subpath
         return inner.contains { part.path.subpath(below: $0) != nil } ? nil : Mount(server, subpath: "", folder: part)
     }

@@ -78,6 +78,8 @@ struct ShareServers: Sendable {
         for server in servers where !server.folder.readOnly {
             do { try await remount(member, in: kernel, through: server, among: present) } catch {
                 kernel.warn("a reader keeps its own locks", error)
+                kernels.run(of: member.machine)?.post(
+                    ReaderLocksHook.Separate(reason: CoveyError.wrapping(error).message))
             }
         }
     }
@@ -92,7 +94,15 @@ struct ShareServers: Sendable {
         else { return }
         let mounts = layout.remounts(through: server, among: present, spec).guestMounts
         if !mounts.isEmpty { try await kernel.addUser(member, to: server) }
-        for mount in mounts { try await session.perform(.mountDisk(mount), within: .seconds(30)) }
+        var problem: CoveyError?
+        for mount in mounts {
+            do { try await session.perform(.mountDisk(mount), within: .seconds(30)) } catch let error as CoveyError
+                where error.code == .conflict
+            {
+                problem = error
+            }
+        }
+        if let problem { throw problem }
     }
 
     /// Ends a run's servers, except those that other members of its kernel use.

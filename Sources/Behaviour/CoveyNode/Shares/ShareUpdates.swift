@@ -29,7 +29,7 @@ struct ShareUpdates: Sendable {
                 return
             }
             for start in stride(from: 0, to: paths.count, by: Self.batch) {
-                let part = paths[start...].prefix(Self.batch).map { mount.subpath + $0 }
+                let part = paths[start...].prefix(Self.batch).map { mount.hostSubpath + $0 }
                 try await send(.refreshShare(tag: mount.tag, paths: part), to: run)
             }
         }

@@ -1,3 +1,4 @@
+internal import CoveyBuild
 internal import CoveyClient
 internal import CoveyHTTP
 internal import CoveyModel
@@ -44,7 +45,8 @@ extension ContainerRequest {
             }
             for share in other.shares {
                 try add(
-                    share: share.hostPath, at: share.path, readOnly: readOnly || share.readOnly, creates: false, sockets
+                    share: share.hostPath, share.subpath, at: share.path, readOnly: readOnly || share.readOnly,
+                    creates: false, sockets
                 )
             }
         }
@@ -109,7 +111,10 @@ extension ContainerRequest {
         throw CoveyError.refusing("the mount option \(option)", "use ro or rw; mounts do not propagate between kernels")
     }
 
-    private mutating func add(share source: String, at path: String, readOnly: Bool, creates: Bool, _ sockets: [String])
+    private mutating func add(
+        share source: String, _ subpath: String? = nil, at path: String, readOnly: Bool, creates: Bool,
+        _ sockets: [String]
+    )
         throws
     {
         guard !isMounted(path) else { return }
@@ -130,6 +135,7 @@ extension ContainerRequest {
         }
         var share = SharedFolder(hostPath: source, path: Self.clean(path), readOnly: readOnly || source == "/dev/null")
         share.bind = true
+        share.subpath = subpath
         vm.shares.append(share)
         if creates { directories.append(source) }
     }
@@ -139,7 +145,8 @@ extension ContainerRequest {
         let path = Self.clean(path)
         if case .bind(let directory, let isReadOnly)? = volumeOptions[volume]?.kind {
             if !volume.isEmpty { boundVolumes[path] = volume }
-            return try add(share: directory + subpath, at: path, readOnly: readOnly || isReadOnly, creates: false, [])
+            return try add(
+                share: directory, subpath.unlessEmpty, at: path, readOnly: readOnly || isReadOnly, creates: false, [])
         }
         if volume.isEmpty, case .tmpfs(let flags)? = volumeOptions[volume]?.kind {
             return vm.runtimeOptions.tmpfs.append(TmpfsMount(path: path, options: ["exec"] + flags))

@@ -12,6 +12,7 @@ extension Covey_V1_SharedFolder {
         gid = model.gid
         groups = model.groups
         bind = model.bind
+        subpath = model.subpath ?? ""
     }
 }
 
@@ -22,5 +23,6 @@ extension SharedFolder {
             tag: message.tag, hostPath: message.hostPath, path: message.path, readOnly: message.readOnly,
             uid: message.uid, gid: message.gid, groups: message.groups)
         bind = message.bind
+        subpath = message.subpath.isEmpty ? nil : message.subpath
     }
 }

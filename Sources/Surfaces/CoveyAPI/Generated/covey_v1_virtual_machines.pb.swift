@@ -1978,6 +1978,9 @@ package nonisolated struct Covey_V1_SharedFolder: Sendable {
   /// small read-only file is copied and kept up to date.
   package var bind: Bool = false
 
+  /// The part of `host_path` that is mounted, with a leading slash; empty for all. The guest can reach the rest too.
+  package var subpath: String = String()
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -6665,7 +6668,7 @@ nonisolated extension Covey_V1_ScratchDisk: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Covey_V1_SharedFolder: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".SharedFolder"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tag\0\u{3}host_path\0\u{1}path\0\u{3}read_only\0\u{1}uid\0\u{1}gid\0\u{1}groups\0\u{1}bind\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tag\0\u{3}host_path\0\u{1}path\0\u{3}read_only\0\u{1}uid\0\u{1}gid\0\u{1}groups\0\u{1}bind\0\u{1}subpath\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -6681,6 +6684,7 @@ nonisolated extension Covey_V1_SharedFolder: SwiftProtobuf.Message, SwiftProtobu
       case 6: try { try decoder.decodeSingularUInt32Field(value: &self.gid) }()
       case 7: try { try decoder.decodeRepeatedUInt32Field(value: &self.groups) }()
       case 8: try { try decoder.decodeSingularBoolField(value: &self.bind) }()
+      case 9: try { try decoder.decodeSingularStringField(value: &self.subpath) }()
       default: break
       }
     }
@@ -6711,6 +6715,9 @@ nonisolated extension Covey_V1_SharedFolder: SwiftProtobuf.Message, SwiftProtobu
     if self.bind != false {
       try visitor.visitSingularBoolField(value: self.bind, fieldNumber: 8)
     }
+    if !self.subpath.isEmpty {
+      try visitor.visitSingularStringField(value: self.subpath, fieldNumber: 9)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -6723,6 +6730,7 @@ nonisolated extension Covey_V1_SharedFolder: SwiftProtobuf.Message, SwiftProtobu
     if lhs.gid != rhs.gid {return false}
     if lhs.groups != rhs.groups {return false}
     if lhs.bind != rhs.bind {return false}
+    if lhs.subpath != rhs.subpath {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

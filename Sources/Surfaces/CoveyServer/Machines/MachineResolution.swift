@@ -23,7 +23,9 @@ struct MachineResolution: Sendable {
         _ request: MachineRequest, _ routing: MachineRouting, tenant: Tenant, requestID: String
     ) async throws -> MachineSpec {
         var spec = try await context.validation(on: routing.target).spec(request)
-        if spec.runtime?.volumeViews.isEmpty == false { try await context.repositories.nodes.require(.volumeViews) }
+        if spec.runtime?.volumeViews.isEmpty == false || spec.shares.contains(where: { $0.subpath != nil }) {
+            try await context.repositories.nodes.require(.volumeViews)
+        }
         if spec.hasContainerOptions { try await context.repositories.nodes.require(.containers) }
         if spec.onExpiry != nil || spec.runtime?.noCommand == true || spec.runtime?.isolated == true {
             try await context.repositories.nodes.require(.sandboxes)

@@ -17,6 +17,9 @@ package struct SharedFolder: Hashable, Codable, Sendable {
     /// Whether it is a container's bind mount: its user's ids are the same in the guest, attributes are not cached, and a
     /// small read-only file is copied and kept up to date.
     @FalseWhenAbsent package var bind = false
+    /// The part of it that is mounted, with a leading slash; nil for all. The guest looks it up, so that a symbolic link
+    /// which a container has made cannot lead the host to another directory.
+    package var subpath: String?
 
     /// Makes a folder; the rights are nobody's until the daemon sets them.
     package init(
@@ -33,7 +36,7 @@ package struct SharedFolder: Hashable, Codable, Sendable {
     }
 
     /// Whether it is copied if it is a small file, which leaves the VM's memory free to be saved.
-    package var mayBeCopied: Bool { bind && readOnly }
+    package var mayBeCopied: Bool { bind && readOnly && subpath == nil }
 
     /// Whether it passes on the host's time zone, accounts or certificates. Such mounts often lack `:ro`, but hold no
     /// data that containers share.

@@ -48,18 +48,22 @@ extension MachineValidation {
         taken.subtract(views.map(\.mount))
         for view in views {
             try check(path: view.path, of: "a volume", isDevice: false)
-            let parts = view.subpath.split(separator: "/")
-            guard view.subpath == parts.map({ "/\($0)" }).joined(), !parts.contains(".."),
-                view.subpath.utf8.count <= 1024, !view.subpath.utf8.contains(0)
-            else {
-                throw CoveyError(
-                    .invalid, "the subpath of the volume at \(view.path) is not valid",
-                    remedy: "name a file or directory within the volume, without ..")
-            }
+            try check(subpath: view.subpath, at: view.path)
             guard taken.insert(Self.plain(view.path)).inserted else {
                 throw CoveyError(
                     .invalid, "two file systems are mounted at \(view.path)", remedy: "give each its own path")
             }
+        }
+    }
+
+    func check(subpath: String, at path: String) throws(CoveyError) {
+        let parts = subpath.split(separator: "/")
+        guard subpath == parts.map({ "/\($0)" }).joined(), !parts.contains(".."), subpath.utf8.count <= 1024,
+            !subpath.utf8.contains(0)
+        else {
+            throw CoveyError(
+                .invalid, "the subpath of the volume at \(path) is not valid",
+                remedy: "name a file or directory within the volume, without ..")
         }
     }
 

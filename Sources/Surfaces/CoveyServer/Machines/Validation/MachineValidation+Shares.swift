@@ -30,6 +30,7 @@ extension MachineValidation {
                 )
             }
             try check(path: folder.path, of: "shared directory \(host)", isDevice: false)
+            try check(subpath: folder.subpath ?? "", at: folder.path)
             guard paths.insert(MachineValidation.plain(folder.path)).inserted else {
                 throw CoveyError(
                     .invalid, "two file systems are mounted at \(MachineValidation.plain(folder.path))",
@@ -65,6 +66,7 @@ extension MachineResolution {
                 tag: "covey-share-\(index)", hostPath: folder.hostPath, path: MachineValidation.plain(folder.path),
                 readOnly: folder.readOnly, uid: rights.uid, gid: rights.gid, groups: rights.groups)
             shared.bind = folder.bind
+            shared.subpath = folder.subpath
             return shared
         }
     }
