@@ -12,10 +12,11 @@ package enum Agent {
         if CommandLine.arguments.count > 1, CommandLine.arguments[1] == GuestStreamRequest.copyProgram {
             covey_ignore_broken_pipes()
             covey_raise_limits()
-            if case .unpack(_, let options) = CopyProgram.Task(CommandLine.arguments.dropFirst(2)),
-                options.isPlainArchive
-            {
-                attempt(CompressedInput.install)
+            switch CopyProgram.Task(CommandLine.arguments.dropFirst(2)) {
+            case .unpack(_, let options) where options.isPlainArchive: attempt(CompressedInput.install)
+            case .pack("/.", let options) where options.staysOnFileSystem && geteuid() == 0:
+                attempt(StagedMount.enterBareRoot)
+            default: break
             }
             return CopyProgram.run(CommandLine.arguments.dropFirst(2))
         }

@@ -43,6 +43,12 @@ t run --rm --dns 10.9.8.7 --dns-search a.test --dns-option ndots:3 busybox grep 
 t run --rm -v fresh:/var:ro -v /dev/null:/etc/group busybox sh -c 'ls /var; wc -c </etc/group'
 t run --name changed busybox sh -c 'mkdir -p /new/part; echo >>/etc/passwd; rm /bin/vi; rm -r /var'
 t diff changed | sort
+t run -d --init --name covered -v data:/var -v /dev/null:/etc/group busybox sleep 900
+docker diff covered | grep -c ^D
+t commit covered whole
+t run --rm whole sh -c 'ls /var; grep -c ^root /etc/group'
+docker rm -f covered >/dev/null
+docker rmi whole >/dev/null
 t run -d --init --name db -e KEY=value --expose 53/udp --expose 5432 busybox sleep 900
 t run --rm --name app --link db:my-db busybox sh -c 'env | grep ^MY_DB | sed -E "s/([0-9]+\.){3}[0-9]+/ADDRESS/" | sort'
 code update --cpu-shares 20 --restart unless-stopped db

@@ -20,6 +20,15 @@ enum StagedMount {
         try use(place)
     }
 
+    /// Shows the calling process its root file system without any mounts, and so with the files that those cover.
+    static func enterBareRoot() throws(SystemError) {
+        try check("unshare") { covey_unshare(COVEY_NAMESPACE_MOUNT) }
+        try mountFileSystem("none", nil, "/", COVEY_MOUNT_PRIVATE | COVEY_MOUNT_RECURSIVE)
+        // Every image has this mount point.
+        try mountFileSystem("/", nil, "/sys", COVEY_MOUNT_BIND)
+        try check("chroot", "/sys") { chroot("/sys") }
+    }
+
     /// Mounts the part of a volume that a mount names. It stays writable, to be seeded.
     static func bind(part mount: GuestMount, of volume: String) throws(SystemError) {
         try bind(part(mount, of: volume), at: mount.path)
