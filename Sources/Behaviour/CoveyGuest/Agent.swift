@@ -1,5 +1,4 @@
 internal import CCovey
-internal import CoveyArchive
 internal import CoveyGuestProtocol
 internal import CoveyModel
 internal import CoveySystem
@@ -12,13 +11,7 @@ package enum Agent {
         if CommandLine.arguments.count > 1, CommandLine.arguments[1] == GuestStreamRequest.copyProgram {
             covey_ignore_broken_pipes()
             covey_raise_limits()
-            switch CopyProgram.Task(CommandLine.arguments.dropFirst(2)) {
-            case .unpack(_, let options) where options.isPlainArchive: attempt(CompressedInput.install)
-            case .pack("/.", let options) where options.staysOnFileSystem && geteuid() == 0:
-                attempt(StagedMount.enterBareRoot)
-            default: break
-            }
-            return CopyProgram.run(CommandLine.arguments.dropFirst(2))
+            return CopyProcess.main(Array(CommandLine.arguments.dropFirst(2)))
         }
         if CommandLine.arguments.count == 3, CommandLine.arguments[1] == FileServer.argument {
             covey_ignore_broken_pipes()

@@ -36,6 +36,8 @@ package enum KeeperCommand: Hashable, Sendable {
 
     /// Makes the agent's binary run a command.
     package static let argument = "--keeper-command"
+    /// Precedes a member's name and the arguments of a copy, which the keeper then runs on that member's files.
+    package static let within = "within"
     /// The name of the keeper's channel.
     package static let channel = "covey.keeper"
 

@@ -13,6 +13,7 @@ import subprocess
 import sys
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from sequences import DIRECTORIES, IMAGE, ROOT, Sequence, Step
 from support import HERE, Case, eventually, run
@@ -22,8 +23,9 @@ MEANT = {
     "a container that writes to the mounts of two VMs, or does not fit": "both engines get the remedy, and a new try",
     "a container that reads the volumes of two VMs": "its mounts are not compared",
     "locks in a bind mount of two groups, or on a file that was open before its writer joined": "they are not compared after a warning",
+    "locks in a bind mount that no running container writes to": "they are not compared",
     "`update --memory`": "a container is stopped for it",
-    "`cp` of a paused container": "it is not generated",
+    "`cp` into a paused container": "it is not generated",
     "the default network": "only containers on other networks look up names",
     "the `size` of a tmpfs volume": "it is not generated",
     "an empty volume with `o=bind`": "the image has no files at the mount points",
@@ -92,10 +94,18 @@ class Engine:
         self.listed("network", "prune", "-f")
 
 
-def allowances():
+def allowances(root):
     """The lines of a look that may differ, by what Covey says of its containers."""
     hidden = []
-    for vm in json.loads(run("covey ps -o json"))["items"]:
+    vms = json.loads(run("covey ps -o json"))["items"]
+    shares = [(vm["metadata"]["name"], share) for vm in vms for share in vm["spec"].get("shares", [])]
+    written = [Path(share["hostPath"]) for _, share in shares if not share["readOnly"]]
+    for name, share in shares:
+        for directory in DIRECTORIES:
+            file = Path(root, directory, "lock")
+            if file.is_relative_to(share["hostPath"]) and not any(map(file.is_relative_to, written)):
+                hidden.append(f"{name}: mount locks {share['path']}/{file.relative_to(share['hostPath'])} ")
+    for vm in vms:
         conditions = [condition["type"] for condition in vm["status"]["conditions"]]
         if "VolumeCopies" in conditions:
             hidden.append(f"{vm['metadata']['name']}: mount ")
@@ -151,7 +161,7 @@ class Differential(Case):
         lines = []
         for step in steps:
             if not step.words:
-                hidden = allowances()
+                hidden = allowances(self.covey.root)
                 follower.put(lambda hidden=hidden: self.dockerd.look(names, hidden))
                 lines += self.covey.look(names, hidden)
                 continue

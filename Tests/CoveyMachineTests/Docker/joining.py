@@ -149,6 +149,22 @@ class Order(Case):
         run("docker stop db")
         self.assertEqual(inspect("db")["State"]["ExitCode"], 143)
 
+    def test_a_paused_container_is_copied_and_committed_alone_or_not(self):
+        for name in ("db", "second"):
+            start(name, "-v data:/d", f"sh -c 'ln -s /d /link; while sleep 0.1; do echo >>/d/{name}; done'")
+            eventually(lambda name=name: sh(name, f"wc -c </d/{name}"))
+            run("docker pause", name)
+            sizes = set()
+            for _ in range(2):
+                run(f"docker cp {name}:/link/{name} {self.directory}/")
+                sizes.add((self.directory / name).stat().st_size)
+                self.assertEqual(run("docker diff", name).splitlines(), ["A /d", "A /link"])
+            self.assertEqual((len(sizes), inspect(name)["State"]["Status"]), (1, "paused"))
+            self.assertIn("paused", run(f"docker cp {self.directory}/{name} {name}:/", code=1))
+            self.assertEqual(run("docker run --rm", run("docker commit", name), "readlink", "/link"), "/d")
+            run("docker unpause", name)
+            eventually(lambda name=name, sizes=sizes: int(sh(name, f"wc -c </d/{name}")) not in sizes)
+
     def test_a_reader_of_two_vms_gets_copies_of_one_instant_and_a_writer_a_remedy(self):
         # b counts only what a has counted before.
         start("a", "-v one:/d", "sh -c 'mkdir /w; httpd -h /w; while :; do echo >>/d/n; sync; cp /d/n /w; done'")
@@ -178,6 +194,7 @@ class Ties(Case):
         start("a", f"-v {self.directory}/a:/d {zone}")
         start("b", f"-v {self.directory}/b:/d {zone}")
         self.assertEqual((kernels("reader", "a"), kernels("a", "b")), (1, 2))
+        self.assertIn("vm reader reads", str(status("b")["conditions"]))
         # Only one file system gives a file the same device number in both.
         self.assertEqual(sh("reader", "stat -c %d /all/a/lock"), sh("a", "stat -c %d /d/lock"))
         run("docker rm -f a")

@@ -42,7 +42,8 @@ enum Keeper {
         }
         let loop = try EventLoop()
         let hello = GuestHello(
-            abilities: [.exec], agentVersion: CoveyVersion.current, bootID: MachineBoot.bootID, configured: true)
+            abilities: [.exec, .copy, .containers], agentVersion: CoveyVersion.current, bootID: MachineBoot.bootID,
+            configured: true)
         let server = try AgentServer(
             loop: loop, link: try openFile(port, [.readWrite, .nonBlocking]), hello: hello,
             duties: MachineInit(loop: loop))

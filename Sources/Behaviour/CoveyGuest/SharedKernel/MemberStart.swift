@@ -54,27 +54,24 @@ struct MemberStart {
         }
     }
 
-    /// The namespace file of a member's command, which follows its agent and may have a PID namespace of its own.
-    private func namespace(_ kind: String, of name: String) throws -> String {
+    /// Enters a namespace of a member's command, which follows its agent and may have a PID namespace of its own.
+    static func enter(_ kind: String, of name: String) throws {
         let workload = name == GuestMember.first ? MemberGroup.workload : nil
         guard let process = workload?.processes.min() ?? MemberGroup(name).processes.prefix(2).last else {
             throw CoveyError(.conflict, "the container whose \(kind) namespace it joins has stopped")
         }
-        return "/proc/\(process)/ns/\(kind)"
+        let file = try openFile("/proc/\(process)/ns/\(kind)", .readOnly)
+        try check("setns", kind) { covey_enter_namespace(file.raw) }
     }
 
     private func enter(_ kind: String, of name: String?, orCreate flag: Int32) throws {
-        guard let name else {
-            try check("unshare", kind) { covey_unshare(flag) }
-            return
-        }
-        let file = try openFile(namespace(kind, of: name), .readOnly)
-        try check("setns", kind) { covey_enter_namespace(file.raw) }
+        if let name { return try Self.enter(kind, of: name) }
+        try check("unshare", kind) { covey_unshare(flag) }
     }
 
     private func cloneSharedMemory(of name: String) throws -> Int32 {
         let own = try openFile("/proc/self/ns/mnt", .readOnly)
-        try enter("mnt", of: name, orCreate: 0)
+        try Self.enter("mnt", of: name)
         let mount = try check("open_tree", "/dev/shm") { covey_clone_mount("/dev/shm") }
         try check("setns", "mnt") { covey_enter_namespace(own.raw) }
         return mount

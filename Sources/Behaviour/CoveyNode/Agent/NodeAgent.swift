@@ -98,6 +98,7 @@ package final class NodeAgent: Sendable {
     var copySweep: CopySweep { incoming.sweep }
     var channels: ExecChannels { services.channels }
     var copyGuests: CopyGuests { services.copyGuests }
+    var sharedKernels: SharedKernels { services.kernels }
     var networks: NetworkController { services.networks }
     var secrets: NodeSecrets? { services.secrets }
     private var early: EarlyOperations { services.early }

@@ -21,15 +21,23 @@ extension NodeAgent {
             try await self.stream(in: session, machine, purpose, input: input, output: output)
         }
         switch purpose {
-        case .pack(let wish): try await withFileSession(worker, paths: [wish.path], body)
+        case .pack(let wish):
+            if wish.user == nil, machine.spec.wanted == .paused {
+                let isDone = try await sharedKernels.withKeeper(ofPaused: machine.metadata.id) { session, member in
+                    try await self.stream(in: session, within: member, machine, purpose, input: input, output: output)
+                }
+                if isDone { return }
+            }
+            try await withFileSession(worker, paths: [wish.path], body)
         case .unpack(let wish): try await withFileSession(worker, paths: [wish.path], body)
         case .files(let paths?): try await withFileSession(worker, paths: paths, body)
         case .dial, .accept, .files: try await body(try await worker.session(within: .seconds(60)).session)
         }
     }
 
+    /// - Parameter member: For a keeper's session, the member whose files are meant.
     private func stream(
-        in session: any GuestSession, _ machine: VirtualMachine, _ purpose: MachineStream,
+        in session: any GuestSession, within member: String? = nil, _ machine: VirtualMachine, _ purpose: MachineStream,
         input: @escaping @Sendable () async throws -> [UInt8]?,
         output: @escaping @Sendable (MachineStreamOutput) async throws -> Void
     ) async throws {
@@ -38,7 +46,11 @@ extension NodeAgent {
                 .unsupported, "the guest agent of vm \(machine.metadata.name) is too old for this request",
                 remedy: "restart the VM: covey vm restart \(machine.metadata.name)")
         }
-        let stream = try await session.stream(GuestStreamRequest(purpose.wish))
+        var wish = purpose.wish
+        if let member, case .copy(let arguments, let user) = wish {
+            wish = .copy(arguments: [KeeperCommand.within, member] + arguments, user: user)
+        }
+        let stream = try await session.stream(GuestStreamRequest(wish))
         do {
             let (exit, report) = try await relay(stream, purpose, input: input, output: output)
             await stream.detach()

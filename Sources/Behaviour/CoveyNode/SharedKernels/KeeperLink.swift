@@ -69,7 +69,7 @@ final class KeeperLink: Sendable {
         return stream
     }
 
-    private func session() async throws -> any GuestSession {
+    func session() async throws -> any GuestSession {
         try await connecting.run(0) {
             if let open = current.withLock({ $0 }) { return open.session }
             let session = try await guests.connect(to: socket, deadline: Self.limit)

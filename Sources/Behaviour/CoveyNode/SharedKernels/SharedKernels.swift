@@ -123,6 +123,23 @@ final class SharedKernels: Sendable {
         }
     }
 
+    /// Gives `body` the keeper's session and the member's name for a paused container, whose own agent is frozen.
+    /// Returns false if its kernel cannot be shared.
+    func withKeeper(ofPaused id: MachineID, _ body: (any GuestSession, String) async throws -> Void) async throws
+        -> Bool
+    {
+        guard canWake(id) || kernel(of: id) != nil, let kernel = try await reserve(kernelOf: id) else { return false }
+        let member = kernel.record.members.first { $0.machine == id }
+        do {
+            if let member { try await body(try await kernel.keeper.session(), member.name) }
+        } catch {
+            await kernel.release()
+            throw error
+        }
+        await kernel.release()
+        return member != nil
+    }
+
     private func share(_ id: MachineID) async throws -> SharedKernel? {
         guard let run = workers.callback?(id)?.run, let session = run.servingSession,
             let machine = try await idle(id, run)
