@@ -199,7 +199,7 @@ class Differential(Case):
 
     def test_sequences_agree(self):
         first = int(os.environ.get("COVEY_SEED", "0"))
-        for seed in self.seeds or range(first, first + int(os.environ.get("COVEY_SEQUENCES", "6"))):
+        for seed in self.seeds or range(first, first + int(os.environ.get("COVEY_SEQUENCES", "10"))):
             with self.subTest(seed=seed):
                 found = self.difference(seed)
                 print(f"sequence {seed}: {'differs' if found else 'agrees'}\n{found}".strip(), flush=True)
