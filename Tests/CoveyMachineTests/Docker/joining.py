@@ -78,6 +78,15 @@ class Memory(Case):
         eventually(lambda: host_limit("web") == alone and not inspect("web").get("SharedKernel"))
         self.assertEqual(inspect("web")["State"]["StartedAt"], started)
 
+    def test_a_copy_from_a_paused_container_stays_within_the_hosts_limit(self):
+        start("db", "-m 64m")
+        size = host_limit("db") + 300
+        sh("db", f"truncate -s {size}M /large")
+        run("docker pause db")
+        self.assertGreater(int(run("sh -c", "docker export db | wc -c")), size << 20)
+        run("docker unpause db")
+        self.assertEqual(sh("db", "echo alive"), "alive")
+
     def test_a_newcomer_without_room_is_refused_and_the_remedy_works_with_rm(self):
         start("db", "-m 64m -v data:/d")
         started = inspect("db")["State"]["StartedAt"]

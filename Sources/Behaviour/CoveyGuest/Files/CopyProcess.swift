@@ -10,9 +10,8 @@ enum CopyProcess {
     static func main(_ given: [String]) -> Int32 {
         var arguments = given[...]
         if arguments.count > 2, arguments.first == KeeperCommand.within {
-            do { try MemberStart.enter("mnt", of: given[1]) } catch {
-                attempt { () throws(SystemError) in try writeAll(STDERR_FILENO, CopyReport().failure(.wrapping(error)))
-                }
+            do { try enter(member: given[1]) } catch {
+                try? writeAll(STDERR_FILENO, CopyReport().failure(.wrapping(error)))
                 return 1
             }
             arguments = arguments.dropFirst(2)
@@ -24,5 +23,11 @@ enum CopyProcess {
         default: break
         }
         return CopyProgram.run(arguments)
+    }
+
+    private static func enter(member: String) throws {
+        // The files' pages would otherwise fill the VM's room, which the host does not provide.
+        try MemberGroup.keeper.set("memory.high", "32M")
+        try MemberStart.enter("mnt", of: member)
     }
 }
