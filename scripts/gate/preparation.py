@@ -14,10 +14,11 @@ from gate.slots import command
 # The steps of scripts/prepare-tests, each with the tests that need it.
 STEPS = {
     "packages": r"^(?!Covey(Control|Daemon|Docker|E2B|Model|OIDC|Stacks|Store)Tests)",
-    "web": r"\.(Web\w+|OpenAPIConformance|\w*Availability|RealSoftware|LongService|LongFirecracker(Feature)?)Tests/",
+    "web": r"\.(Web\w+|OpenAPIConformance|\w*Availability|RealSoftware)Tests/"
+    r"|\.Long(Service|StackBackup|Firecracker|FirecrackerFeature)Tests/",
     "monitoring": r"\.(Availability|Batch)Tests/",
     "sandboxes": r"\.(Long|LongFirecracker)?SandboxTests/|\.LongPackageUpgradeTests/",
-    "backups": r"\.LongBackupTests/",
+    "backups": r"\.Long(Stack)?BackupTests/",
     "keepalived": r"\.LongAddressTests/",
     "wireguard": r"\.LongServiceTests/wireGuard",
     "previous": r"\.Long(Cluster|Package)?UpgradeTests/",
