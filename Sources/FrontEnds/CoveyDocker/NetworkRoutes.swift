@@ -83,6 +83,8 @@ enum NetworkRoutes {
         }
         let present = container.machine.spec.networks
         let others = present.filter { $0.networkID != network.metadata.id }
+        // Docker accepts this for a stopped container, and keeps its settings.
+        if connects, others != present, !container.machine.isUp { return try await call.done(.ok) }
         guard (others == present) == connects else {
             throw CoveyError(
                 .conflict,

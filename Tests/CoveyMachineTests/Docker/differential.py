@@ -127,17 +127,17 @@ def remedy(step, error):
 
 class Differential(Case):
     seeds = ()
+    port = 12374
 
     def setUp(self):
         super().setUp()
         run("docker pull busybox")
         # The classic builder starts the builder's VM and its dockerd.
         run("docker build", self.write("Dockerfile", "FROM busybox\n").parent, env=os.environ | {"DOCKER_BUILDKIT": "0"})
-        self.background("covey port-forward covey-builder 12375:/run/docker.sock")
         file = self.write("copied", "copied\n")
         self.covey = Engine({}, str(self.directory / "root"), file)
-        self.dockerd = Engine({"DOCKER_HOST": "tcp://127.0.0.1:12375"}, "/srv/root", file)
-        eventually(lambda: self.dockerd.docker("version").returncode == 0)
+        self.dockerd = Engine({}, "/srv/root", file)
+        self.connect_dockerd()
         script = f"""
             cd {self.directory}; mkdir -p image/bin image/etc
             cp /bin/busybox image/bin/; chroot image /bin/busybox --install -s /bin
@@ -152,9 +152,27 @@ class Differential(Case):
 
     def prepare(self):
         script = 'rm -rf "$1"; for path in $2; do mkdir -pm 777 "$1/$path"; : >"$1/$path/lock"; done'
+        self.covey.clear()
+        self.clear_dockerd()
         for engine, shell in ((self.covey, "sh -ec"), (self.dockerd, "covey exec covey-builder -- sh -ec")):
-            engine.clear()
             run(shell, script, "sh", engine.root, " ".join(DIRECTORIES))
+
+    def clear_dockerd(self):
+        """dockerd can go on counting the mounts of containers that are gone, until it restarts."""
+        try:
+            self.dockerd.clear()
+        except AssertionError as error:
+            if "volume has active mounts" not in str(error):
+                raise
+            run("covey vm restart covey-builder")
+            self.connect_dockerd()
+            self.dockerd.clear()
+
+    def connect_dockerd(self):
+        self.port += 1
+        self.background(f"covey port-forward covey-builder {self.port}:/run/docker.sock")
+        self.dockerd.environment["DOCKER_HOST"] = f"tcp://127.0.0.1:{self.port}"
+        eventually(lambda: self.dockerd.docker("version").returncode == 0)
 
     def lead(self, steps, names, follower):
         """Runs the steps on Covey, and passes on those that took effect."""
@@ -203,7 +221,7 @@ class Differential(Case):
             with self.subTest(seed=seed):
                 found = self.difference(seed)
                 print(f"sequence {seed}: {'differs' if found else 'agrees'}\n{found}".strip(), flush=True)
-                self.assertFalse(bool(found), f"sequence {seed} differs")
+                self.assertFalse(bool(found), f"sequence {seed} differs\n{found}")
 
     def test_the_manual_lists_the_same_differences(self):
         manual = (HERE / "../../../docs/DOCKER.md").read_text()

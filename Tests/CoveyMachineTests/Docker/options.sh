@@ -22,6 +22,14 @@ t exec late wget -qO- http://web/
 t exec web sh -c 'ping -c 1 second >/dev/null'
 t network disconnect net late
 t exec late ls /sys/class/net
+code network disconnect net late
+t network connect --alias second net late
+code network connect net late
+t stop late
+t network connect --alias third net late
+t start late
+t exec web sh -c 'ping -c 1 second >/dev/null'
+t inspect -f '{{range .NetworkSettings.Networks.net.Aliases}}{{if eq . "second" "third"}}{{.}}{{end}}{{end}}' late
 t rm -f late
 
 t create --name reader --volumes-from web busybox cat /d/copied /b/copied
