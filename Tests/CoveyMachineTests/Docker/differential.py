@@ -164,6 +164,7 @@ class Differential(Case):
         except AssertionError as error:
             if "volume has active mounts" not in str(error):
                 raise
+            print("restarting dockerd")
             run("covey vm restart covey-builder")
             self.connect_dockerd()
             self.dockerd.clear()
