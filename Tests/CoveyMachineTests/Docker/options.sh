@@ -25,12 +25,19 @@ t exec late ls /sys/class/net
 code network disconnect net late
 t network connect --alias second net late
 code network connect net late
+t pause late
+code network connect net late
+t unpause late
 t stop late
 t network connect --alias third net late
 t start late
 t exec web sh -c 'ping -c 1 second >/dev/null'
 t inspect -f '{{range .NetworkSettings.Networks.net.Aliases}}{{if eq . "second" "third"}}{{.}}{{end}}{{end}}' late
 t rm -f late
+t create --name late --network net --network-alias second busybox true
+t network connect --alias third net late
+t inspect -f '{{range .NetworkSettings.Networks.net.Aliases}}{{if eq . "second" "third"}}{{.}}{{end}}{{end}}' late
+t rm late
 
 t create --name reader --volumes-from web busybox cat /d/copied /b/copied
 mkdir b d
