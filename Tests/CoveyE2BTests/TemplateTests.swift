@@ -12,13 +12,18 @@ struct TemplateTests {
         let steps = [JSONValue.fields(["type": step[0], "args": Array(step.dropFirst()), "filesHash": Self.hash])]
         let file = try TemplateDockerfile(
             from: "base", inheritedUser: "app", Fields(.fields(["steps": steps])), TemplateSettings())
-        return file.lines.dropFirst().dropLast().map { $0.replacing(Self.hash, with: "H").replacing(#"\/"#, with: "/") }
+        return file.lines.dropFirst(2).dropLast(4).map {
+            $0.replacing(Self.hash, with: "H").replacing(#"\/"#, with: "/")
+        }
     }
 
     @Test(
         "a step's text stays within its instruction",
         arguments: [
-            (["RUN", "a\nFROM b", "root"], ["USER root", #"RUN ["/bin/bash","-c","a\nFROM b"]"#, "USER app"]),
+            (
+                ["RUN", "a\nFROM b", "root"],
+                ["USER root", "ARG USER=root LOGNAME=root", #"RUN ["/bin/bash","-l","-c","a\nFROM b"]"#, "USER app"]
+            ),
             (["ENV", "A", "\"$B\\$C\n\\"], ["ARG covey_newline", #"ENV A="\"$B\$C${covey_newline}\\""#]),
             (["COPY", "src/**/*.py", "$d", "", "0755"], [#"COPY --chown=app --chmod=755 ["H/src","\\$d"]"#]),
             (["WORKDIR", #"/a b\"#], [#"WORKDIR "/a b\\""#]),

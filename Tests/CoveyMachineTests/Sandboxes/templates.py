@@ -108,6 +108,24 @@ class Templates(Case):
         self.assertEqual(Template.get_build_status(done).status, e2b.TemplateBuildStatus.READY)
         self.assertEqual(look(), after)
 
+    def test_steps_and_directories_are_as_in_e2b(self):
+        profile = "echo 'export A=1 PATH=~/.local/bin:$PATH' >>~/.profile"
+        template = (
+            self.new()
+            .from_python_image()
+            .set_envs({"PATH": "/opt/bin:$PATH"})
+            .copy("it's $a", "/usr/local/bin/global")
+            .run_cmd("mkdir -p ~/.local/bin && cp /usr/local/bin/global ~/.local/bin/tool && chmod +x ~/.local/bin/*")
+            .run_cmd(profile)
+            .run_cmd("touch /home/user/of-root; mkdir -p /usr/local/lib/deep", user="root")
+            .run_cmd('echo "$(tool) $A $USER ${PATH#*:}" | cut -d : -f 1 >seen')
+        )
+        build(template, "alike")
+        self.addCleanup(Template.delete, "alike")
+        with Sandbox.create("alike") as box:
+            script = "cat seen; global; echo >>of-root && touch /usr/local/bin/x /usr/local/lib/deep/x /code/x"
+            self.assertEqual(box.commands.run(script).stdout, "tool 1 user /opt/bin\ntool\n")
+
     def test_refusals(self):
         plain = self.new().from_python_image()
         viewer = variables("--role", "viewer")["E2B_API_KEY"]

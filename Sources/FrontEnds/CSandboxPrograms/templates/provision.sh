@@ -1,7 +1,8 @@
 #!/bin/sh
 # Runs as root in a template's image. Creates an account and, with `base`, adds what E2B's clients expect.
+# With `finish`, after the last step, gives the account the directories that it can write in E2B.
 #
-#   provision.sh ACCOUNT [base]
+#   provision.sh ACCOUNT [base|finish]
 set -eu
 account=$1
 PATH=$PATH:/usr/sbin:/usr/bin:/sbin:/bin
@@ -20,6 +21,17 @@ install_tools() {
         return 1
     fi
 }
+
+if [ "${2:-}" = finish ]; then
+    mkdir -p /code /usr/local/bin "/home/$account"
+    # A changed file is copied into the new layer, so most keep their mode. They can be replaced all the same.
+    find /code /usr/local -type d ! -perm -777 -exec chmod a+rwx {} +
+    find /code /usr/local/bin -type f ! -perm -555 -exec chmod a+rwx {} +
+    if id "$account" >/dev/null 2>&1; then
+        find "/home/$account" ! -user "$account" -exec chown -h "$account:$(id -g "$account")" {} +
+    fi
+    exit 0
+fi
 
 if [ "${2:-}" = base ]; then
     missing=

@@ -26,6 +26,7 @@ struct TemplateDockerfile {
             try provision(user, "base")
             try add("WORKDIR /home/\(user)")
         }
+        try add("ARG E2B_SANDBOX=true")
         let steps = try request.objects("steps")
         guard steps.count <= Self.mostSteps else {
             throw CoveyError(.invalid, "a template has at most \(Self.mostSteps) steps", remedy: "join some commands")
@@ -35,6 +36,7 @@ struct TemplateDockerfile {
                 throw error.with(context: "step \(number) is not valid")
             }
         }
+        try provision(BuiltInImage.user, "finish")
         try add("LABEL \(TemplateSettings.label)=\"\(settings.encoded())\"")
     }
 
@@ -44,7 +46,7 @@ struct TemplateDockerfile {
         func optional(_ index: Int) -> String? { arguments.dropFirst(index).first.flatMap { $0.isEmpty ? nil : $0 } }
         if try step.flag("force") { skipCache() }
         switch (type, arguments.count) {
-        case ("RUN", 1...2): try run(["/bin/bash", "-c", arguments[0]], as: optional(1) ?? user)
+        case ("RUN", 1...2): try run(["/bin/bash", "-l", "-c", arguments[0]], as: optional(1) ?? user)
         case ("COPY", 2...4):
             let hash = try TemplateFiles.checked(hash: step.text("filesHash") ?? "")
             try copy(arguments[0], in: hash, to: arguments[1], owner: optional(2) ?? user, mode: optional(3))
@@ -77,6 +79,8 @@ struct TemplateDockerfile {
 
     private mutating func run(_ words: [String], as other: String) throws {
         if other != user { try add("USER \(Self.checked(user: other))") }
+        let account = other.prefix { $0 != ":" }
+        try add("ARG USER=\(account) LOGNAME=\(account)")
         try add("RUN \(words.jsonValue.encoded())")
         if other != user { try add("USER \(user)") }
     }
