@@ -150,7 +150,13 @@ let adapters: [Target] = [
     module("CoveyGuestChannel", ["CoveyGuestProtocol", "CoveyModel", "CoveySystem"]),
     module("CoveyGuardClient", ["CoveyGuardProtocol", "CoveySupervisor", "CoveyModel", "CoveySystem"]),
     module("CoveyDNS", ["CoveyNetwork", "CoveyModel", "CoveySystem", "CCovey"]),
-    module("CoveyProxy", ["CoveyNetwork", "CoveyPKI", "CoveySupervisor", nioCore, nioHTTP1, nioPosix, nioSSL, nioTLS]),
+    module(
+        "CoveyProxy",
+        [
+            "CoveyNetwork", "CoveyPKI", "CoveyStorage", "CoveySupervisor", nioCore, nioHPACK, nioHTTP1, nioHTTP2,
+            nioPosix, nioSSL,
+            nioTLS,
+        ]),
     module("CoveyRestic", ["CoveyStorage", "CoveyModel", "CoveySystem"]),
     module("CoveyShares", ["CoveyVMM", "CoveyModel", "CoveySystem", "CCovey"]),
 ]

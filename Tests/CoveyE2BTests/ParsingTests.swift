@@ -112,7 +112,10 @@ struct ParsingTests {
         #expect(try policy("{}") == nil)
         #expect(try policy("{}", internet: false) == "closed")
         #expect(try policy(#"{"denyOut": ["0.0.0.0/0"], "allowOut": ["*.example.com"]}"#) == "*.example.com")
-        #expect(throws: CoveyError.self) { try policy(#"{"denyOut": ["192.0.2.1"]}"#) }
+        #expect(
+            try policy(#"{"denyOut": ["192.0.2.0/24"], "allowOut": ["192.0.2.1"]}"#)
+                == "open,!192.0.2.0/24,192.0.2.1/32")
+        #expect(throws: CoveyError.self) { try policy(#"{"denyOut": ["192.0.2.1"], "allowOut": ["example.com"]}"#) }
     }
 
     @Test("only a sandbox's host name is taken from the console")

@@ -27,6 +27,7 @@ final class RecordedDuties: MachineDuties {
     }
     var initSpeaks: Bool { false }
     func hold() throws(CoveyError) { record.add("hold") }
+    var trust: GuestTrust? { nil }
     func setSecrets(_ secrets: GuestSecrets) {}
 
     func reseed(_ seed: [UInt8]) { record.add("reseed \(seed.count)") }

@@ -88,47 +88,4 @@ struct NetworkFilesTests {
         #expect(NetworkServices.asksForAddresses("iface\teth0  inet6 auto"))
         #expect(!NetworkServices.asksForAddresses("# iface eth0 inet dhcp\niface eth0 inet static\nauto eth0"))
     }
-
-    private static func block(_ text: String) -> String {
-        "-----BEGIN CERTIFICATE-----\n\(text)\n-----END CERTIFICATE-----\n"
-    }
-
-    @Test("a bundle gets each certificate once, loses those that are gone, and else keeps every byte")
-    func bundle() {
-        let (a, b, c) = (Self.block("AAAA"), Self.block("BBBB"), Self.block("CCCC"))
-        #expect(TrustedCertificates.blocks(of: "x\r\n" + a.split(separator: "\n").joined(separator: "\r\n")) == [a])
-        #expect(TrustedCertificates.blocks(of: "-----BEGIN CERTIFICATE-----\nAAAA\n") == [])
-        #expect(TrustedCertificates.merged("# one\n\n" + a, removing: [], adding: [a]) == "# one\n\n" + a)
-        #expect(TrustedCertificates.merged("# one\n" + a, removing: [], adding: [b, b]) == "# one\n" + a + b)
-        #expect(TrustedCertificates.merged(a + b, removing: [b, c], adding: [c]) == a + c)
-    }
-
-    @Test("certificates come into the distribution's places and go with the next start that does not name them")
-    func store() throws {
-        let folder = "/tmp/cvy-guest-\(UInt32.random(in: .min ... .max))"
-        try makeFolder("\(folder)/certs")
-        defer { try? removeTree(folder) }
-        let store = TrustedCertificates.Store(
-            bundle: "\(folder)/certs/bundle", anchors: "\(folder)/anchors", suffix: ".crt")
-        let (a, b, c) = (Self.block("AAAA"), Self.block("BBBB"), Self.block("CCCC"))
-        try writeFileAtomically("\(folder)/certs/real", Array(a.utf8), mode: 0o644)
-        #expect(symlink("real", store.bundle) == 0)
-
-        try TrustedCertificates.settle(store, [])
-        #expect(!fileExists(store.anchors))
-        try TrustedCertificates.settle(store, [b, c])
-        #expect(try readText(store.bundle) == a + b + c)
-        #expect(try listFolder(store.anchors).count == 2)
-        let before = try FileFacts("\(folder)/certs/real")
-        try TrustedCertificates.settle(store, [b, c])
-        #expect(try FileFacts("\(folder)/certs/real") == before, "what is as it should be is not written")
-        #expect(try FileFacts(store.bundle).kind == .link)
-
-        try writeFileAtomically("\(store.anchors)/mine.crt", Array(a.utf8))
-        try TrustedCertificates.settle(store, [c])
-        #expect(try readText(store.bundle) == a + c)
-        try TrustedCertificates.settle(store, [])
-        #expect(try readText(store.bundle) == a)
-        #expect(try listFolder(store.anchors) == ["mine.crt"])
-    }
 }

@@ -13,8 +13,10 @@ import Testing
         let any = isVersion6 ? "::" : "0.0.0.0"
         try await Host.with { host in
             let network = try host.makeNetwork(1, reachesHost: true)
+            var routing = ProxyRouting(ProxyPorts(general: 9001, scoped: 9002, forward: 9003, host: 9004))
+            routing.forwardPort = 3128
             var state = NetworkState(networks: [network], interfaces: [try network.makeInterface(2)])
-            state.proxy = ProxyPorts(general: 9001, scoped: 9002)
+            state.proxy = routing
             func set(_ policy: String, ports: [UInt16]?) async throws {
                 state.interfaces[0].egress = EgressPolicy(policy)
                 state.interfaces[0].proxiedPorts = ports
@@ -26,6 +28,7 @@ import Testing
             defer { for server in servers { server.stop() } }
             for (namespace, port) in [
                 (host.world, 80), (host.world, 443), (host.namespace, 9001), (host.namespace, 9002),
+                (host.namespace, 9003), (host.namespace, 9004),
             ] {
                 servers.append(try await Server(in: namespace, UInt16(port), on: any).start())
             }
@@ -41,6 +44,11 @@ import Testing
                 try await [arrival(443), arrival(80), arrival(9001, at: uplink), arrival(443, at: uplink)] == [
                     9001, 80, nil, nil,
                 ])
+
+            try await set("open,!\(outside)", ports: [443, 3128])
+            #expect(try await [arrival(443), arrival(80), arrival(3128, at: uplink)] == [nil, nil, 9004])
+            try await set("open,!0.0.0.0/0,!::/0,\(outside)", ports: [443])
+            #expect(try await [arrival(443), arrival(80), arrival(3128, at: uplink)] == [9001, 80, nil])
 
             let open = try await Client.connect(from: machine.namespace, outside, 443)
             try await set("192.0.2.0/24:443,[2001:db8::/32]:443", ports: [80, 443])
@@ -58,7 +66,13 @@ import Testing
             try await host.network.open([
                 scoped, EgressOpening(key: key, addresses: [address], ports: 80...80, duration: .seconds(600)),
             ])
-            #expect(try await [arrival(80), arrival(443)] == [9001, 9002])
+            #expect(try await [arrival(80), arrival(443), arrival(3128)] == [9001, 9002, 9003])
+
+            let tunnel = try await Client.connect(from: machine.namespace, outside, 3128)
+            state.proxy = ProxyRouting(ProxyPorts(general: 9005, scoped: 9006))
+            state.proxy?.draining = [routing.ports]
+            try await set("a.example:80,c.example", ports: [])
+            #expect(try await tunnel.ask("on").hasSuffix(" on"), "a replaced proxy keeps its connections")
 
             state.proxy = nil
             try await set("a.example:80,https://b.example/v1/*", ports: [])
@@ -66,7 +80,7 @@ import Testing
             let refused = await host.network.takeRecords()[key.machine]?.map(\.attempt) ?? []
             #expect(refused.contains(ConnectionAttempt("tcp", .denied, name: "a.example", address: address, port: 80)))
 
-            state.proxy = ProxyPorts(general: 9001, scoped: 9002)
+            state.proxy = routing
             state.networks[0].reach = AddressPolicy()
             try await set("open", ports: [443])
             #expect(try await [arrival(443), arrival(443, at: isVersion6 ? "fd77::1" : "10.200.0.1")] == [9001, nil])

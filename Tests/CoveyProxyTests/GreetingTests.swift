@@ -10,6 +10,7 @@ import Testing
     private func hello(_ name: String?) throws -> [UInt8] {
         var configuration = TLSConfiguration.makeClientConfiguration()
         configuration.certificateVerification = .none
+        configuration.applicationProtocols = name == nil ? [] : ["h2", "x"]
         let channel = EmbeddedChannel(
             handler: try NIOSSLClientHandler(context: NIOSSLContext(configuration: configuration), serverHostname: name)
         )
@@ -23,7 +24,7 @@ import Testing
         let whole = try hello("API.Example.")
         let split: [UInt8] = whole.dropFirst(5).flatMap { [22, 3, 1, 0, 1, $0] }
         for bytes in [whole, split] {
-            #expect(Greeting(bytes[...]) == .tls("api.example"))
+            #expect(Greeting(bytes[...]) == .tls("api.example", protocols: ["h2", "x"]))
             for length in [0, 1, 5, 60, bytes.count - 1] { #expect(Greeting(bytes.prefix(length)) == .incomplete) }
         }
         #expect(Greeting(try hello(nil)[...]) == .tls(nil))
@@ -37,7 +38,15 @@ import Testing
             "GET key\r\n": .other,
             "SSH-2.0-x": .other, "\0\0\0\u{8}": .other, "GET /" + String(repeating: "a", count: Greeting.limit): .http,
         ]
-        for (text, expected) in cases { #expect(Greeting(ArraySlice(text.utf8)) == expected, "\(text.prefix(30))") }
+        let tunnel = "CONNECT API.example:443 HTTP/1.1\r\nProxy-Authorization: x\r\n"
+        let opened = Greeting.connect(Greeting.Tunnel(host: "api.example", port: 443, length: tunnel.utf8.count + 2))
+        let more: [String: Greeting] = [
+            tunnel: .incomplete, tunnel + "\r": .incomplete, tunnel + "\r\nearly": opened, tunnel + "\n": .other,
+            tunnel + "Content-Length: 9\r\n\r\n": .other, "CONNECT {}\r\n": .other, "PRI * HTTP/2.0\r\n": .http2,
+        ]
+        for (text, expected) in cases.merging(more, uniquingKeysWith: { $1 }) {
+            #expect(Greeting(ArraySlice(text.utf8)) == expected, "\(text.prefix(30))")
+        }
     }
 
     @Test("more bytes never change a verdict")

@@ -29,7 +29,7 @@ private struct Relay {
             hosts: [try HostPattern(checking: "api.example")], value: SecretValue(Self.value))
         try apply()
         let destination = try SocketAddress(ipAddress: "192.0.2.1", port: 443)
-        let connection = try #require(Connection(from: source, to: destination, isScoped: false, state: state))
+        let connection = try #require(Connection(from: source, to: destination, entrance: .general, state: state))
         let relay = HTTPRelay(connection, verifiedName: verified)
         let ends = [Splice(), Splice()]
         ends[0].join(ends[1])
@@ -88,6 +88,21 @@ private func request(_ line: String = "GET /", _ headers: String..., host: Strin
         relay.machine.secrets = [:]
         #expect(try relay.apply().joined().contains("sent secret key"))
         #expect(relay.send(message(Relay.token)) == message(Relay.token))
+    }
+
+    @Test("the log says where a secret's placeholder has stayed, and which part of a request no rule allows")
+    func reasons() throws {
+        let relay = try Relay("GET|PUT https://api.example/@acme/*")
+        defer { relay.close() }
+        let head = request("PUT /@acme%2ftool?key=\(Relay.token)", "Content-Length: \(Relay.token.count)")
+        for part in [head + Relay.token.prefix(5), String(Relay.token.dropFirst(5))] {
+            #expect(relay.send(part) == part)
+        }
+        #expect(relay.send(request("GET /@other%2ftool")) == "")
+        let details = try relay.apply()
+        for reason in ["in the URL", "in the body", "because of its path"] {
+            #expect(details.contains { $0.hasSuffix(reason) }, "\(details)")
+        }
     }
 
     @Test("another host and plain HTTP get no value, also by a header rule", arguments: [nil, "other.example"])

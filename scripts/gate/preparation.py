@@ -21,7 +21,7 @@ STEPS = {
     "backups": r"\.Long(Stack)?BackupTests/",
     "keepalived": r"\.LongAddressTests/",
     "wireguard": r"\.LongServiceTests/wireGuard",
-    "previous": r"\.Long(Cluster|Package)?UpgradeTests/",
+    "previous": r"\.Long(Cluster|Package|Proxy)?UpgradeTests/",
     "previous_deb": r"\.LongPackageUpgradeTests/",
     "debs": r"\.Long(Install|Package|PackageUpgrade)Tests/",
 }

@@ -66,7 +66,9 @@ LONG_SHARDS = {
     "runbook": r"\.LongRunbookTests/",
     "sandbox-jupyter": r"\.LongSandboxTests/interpreter",
     "sandbox-templates": r"\.LongSandboxTests/templates",
-    "sandboxes": r"\.LongSandboxTests/(?!interpreter|manual|templates|secrets|engine)",
+    "sandboxes": r"\.LongSandboxTests/(?!interpreter|manual|templates|secrets|engine|trust|routes)",
+    "secret-routes": r"\.LongSandboxTests/routes",
+    "secret-trust": r"\.LongSandboxTests/trust",
     "secrets": r"\.LongSandboxTests/secrets|\.LongSecretTests/",
     "service-nodes": r"\.LongServiceTests/(nodes|volumes)",
     "service-updates": r"\.LongServiceTests/(updates|failures)",
@@ -84,7 +86,7 @@ LONG_SHARDS = {
     "stress-sessions": r"MachineTests\.(Console|Copy|SSH|Workspace)Tests/",
     "stress-storage": r"MachineTests\.(BootTemplate|Registry|Snapshot)Tests/",
     "tasks": r"\.BatchTests/life",
-    "upgrade": r"\.Long(Cluster)?UpgradeTests/",
+    "upgrade": r"\.Long(Cluster|Proxy)?UpgradeTests/",
     "wireguard": r"\.LongServiceTests/wireGuard",
 }
 # The variants of Tests/soak-only.txt that no shard above runs.

@@ -3,11 +3,13 @@ package import CoveyNetwork
 
 /// What a policy says of names. Pure functions.
 extension EgressPolicy {
+    static let shortestOpening = Duration.seconds(60)
+
     /// Whether outside names may be asked for at all: an answer is of use where something of it may be reached, and a
     /// question that leaves can carry data out.
     package func allows(_ name: DNSName) -> Bool {
         switch self {
-        case .open: true
+        case .open, .except: true
         case .closed: false
         case .only(let rules): rules.contains { $0.names(name) }
         }
@@ -16,7 +18,7 @@ extension EgressPolicy {
     /// Whether an answer for a name has to be heard of before it is sent.
     package var opensByName: Bool {
         switch self {
-        case .open, .closed: false
+        case .open, .closed, .except: false
         case .only: true
         }
     }
@@ -30,7 +32,7 @@ extension EgressPolicy {
         return rules.filter { $0.names(asked) }.map { rule in
             var opening = EgressOpening(
                 key: key, addresses: addresses, ports: rule.ports, transport: rule.transport,
-                duration: max(timeToLive, .seconds(60)))
+                duration: max(timeToLive, Self.shortestOpening))
             opening.isScoped = rule.http != nil
             return opening
         }

@@ -14,6 +14,7 @@ package final class NamesServer: NameService, ConnectionSource {
     private let upstreams: Upstreams
     private let policies: EgressPolicies
     private let listeners: ListenerSet
+    private let recent: RecentAnswers?
     private let pool = BlockingPool("covey-names")
     private let networks = Mutex<[NetworkID: HostedNetwork]>([:])
 
@@ -27,7 +28,9 @@ package final class NamesServer: NameService, ConnectionSource {
         self.policies = policies
         upstreams = Upstreams(settings.upstreams)
         forwarder = Forwarder(upstreams, reactor: reactor, patience: settings.patience)
-        responder = Responder(forwarder: forwarder, listener: listener, limits: settings.limits)
+        recent = listener.map { RecentAnswers($0, policies: policies) }
+        responder = Responder(
+            forwarder: forwarder, listener: recent, limits: settings.limits, forwardProxy: settings.forwardProxy)
         listeners = ListenerSet(opener, responder, reactor, settings.limits)
     }
 
@@ -52,6 +55,10 @@ package final class NamesServer: NameService, ConnectionSource {
     package func replace(_ old: [HostedInterface], with new: [HostedInterface]) {
         policies.replace(old, with: new, on: networks.withLock { $0 })
         responder.replace(old, with: new)
+    }
+
+    package func repeatAnswers(of source: MachineID, to machine: MachineID) async {
+        await recent?.replay(of: source, to: machine)
     }
 
     package func problems() async -> [String] {

@@ -19,6 +19,8 @@ package struct NamesSettings: Sendable {
     package var patience: Forwarder.Patience
     /// How often addresses that could not be listened on, links and the servers' file are looked at.
     package var interval: Duration
+    /// The name of the guests' HTTP proxy, which every VM with a name rule may resolve.
+    package var forwardProxy: String?
 
     /// 127.0.0.153:5354.
     package static let standardHost = SocketEndpoint(.v4(IPv4Address(bits: 0x7F00_0099)), port: 5354)

@@ -53,17 +53,19 @@ package final class Responder: Sendable {
     private let forwarder: Forwarder
     private let listener: (any AnswerListener)?
     private let limits: NamesLimits
+    private let forwardProxy: DNSName?
     private let now: @Sendable () -> ContinuousClock.Instant
     private let state: Mutex<State>
 
     /// A responder that asks others through a forwarder.
     package init(
         forwarder: Forwarder, listener: (any AnswerListener)?, limits: NamesLimits = NamesLimits(),
-        now: @escaping @Sendable () -> ContinuousClock.Instant = { .now }
+        forwardProxy: String? = nil, now: @escaping @Sendable () -> ContinuousClock.Instant = { .now }
     ) {
         self.forwarder = forwarder
         self.listener = listener
         self.limits = limits
+        self.forwardProxy = forwardProxy.flatMap { DNSName($0) }
         self.now = now
         state = Mutex(State(budgets: ClientBudgets(limits.client)))
     }
@@ -195,7 +197,10 @@ package final class Responder: Sendable {
                 return .answer(message.response(.refused).encoded(limit: limit))
             }
             let policy = state.table.egress(asker)
-            guard policy.allows(question.name) else {
+            guard
+                policy.allows(question.name)
+                    || question.name == forwardProxy && policy.rules.contains(where: \.isByName)
+            else {
                 state.figures.denied += 1
                 if case .interface(let key, _) = asker {
                     state.figures.deniedByInterface[key, default: 0] += 1

@@ -6,7 +6,7 @@ internal import NIOPosix
 /// Accepts the connections that the firewall diverts to one port.
 struct ProxyListener: Sendable {
     let state: ProxyState
-    let isScoped: Bool
+    let entrance: Route.Entrance
 
     /// Listens on a free port. `::` takes IPv4 too.
     func bind(_ host: String, on group: any EventLoopGroup) async throws -> any Channel {
@@ -23,14 +23,14 @@ struct ProxyListener: Sendable {
 
     private func accept(_ guest: any Channel, to destination: SocketAddress) throws {
         guard let source = guest.remoteAddress, let local = guest.localAddress,
-            let connection = Connection(from: source, to: destination, isScoped: isScoped, state: state),
+            let connection = Connection(from: source, to: destination, entrance: entrance, state: state),
             // Otherwise it was not diverted, and the proxy would connect to itself.
             connection.address != IPAddress(socket: local) || destination.port != local.port
         else { throw ChannelError.operationUnsupported }
         guard state.add(connection) else {
-            connection.log(
-                "tcp", .denied, "the VM has \(ProxyState.mostConnectionsPerVM) connections through the proxy")
-            throw ChannelError.operationUnsupported
+            let limit = ProxyState.mostConnectionsPerVM
+            connection.log("tcp", .denied, "the VM has reached its limit of \(limit) connections through the proxy")
+            return guest.reset()
         }
         try connection.adopt(guest)
         try Inspector.install(on: guest, for: connection)

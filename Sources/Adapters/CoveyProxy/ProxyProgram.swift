@@ -25,12 +25,13 @@ package enum ProxyProgram {
     private static func serve() async throws {
         let state = ProxyState()
         let group = MultiThreadedEventLoopGroup(numberOfThreads: min(System.coreCount, 4))
-        func listen(isScoped: Bool) async throws -> UInt16 {
+        func listen(_ entrance: Route.Entrance) async throws -> UInt16 {
             let host = fileExists("/proc/sys/net/ipv6") ? "::" : "0.0.0.0"
             return try await UInt16(
-                ProxyListener(state: state, isScoped: isScoped).bind(host, on: group).localAddress?.port ?? 0)
+                ProxyListener(state: state, entrance: entrance).bind(host, on: group).localAddress?.port ?? 0)
         }
-        let ports = try await ProxyPorts(general: listen(isScoped: false), scoped: listen(isScoped: true))
+        let ports = try await ProxyPorts(
+            general: listen(.general), scoped: listen(.scoped), forward: listen(.forward), host: listen(.host))
         let reactor = try Reactor()
         let pool = BlockingPool("covey-proxy")
         var stops = false

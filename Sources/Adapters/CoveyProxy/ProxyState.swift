@@ -6,14 +6,16 @@ internal import Synchronization
 /// What the proxy's threads share: the VMs' rules, their connections, and the log that the daemon has yet to take.
 final class ProxyState: Sendable {
     static let mostConnectionsPerVM = 1024
+    static let mostStreamsPerVM = 1024
 
     private struct Shared {
         var machines: [MachineID: ProxiedMachine] = [:]
         var owners: [IPAddress: MachineID] = [:]
         var connections: [MachineID: [ObjectIdentifier: Connection]] = [:]
+        var streams: [MachineID: Int] = [:]
         var logs: [MachineID: ConnectionLog] = [:]
         var tls: TLSContexts?
-        var forwardProxy: HostPattern?
+        var forwardProxy: ForwardProxy?
     }
 
     private let shared = Mutex(Shared())
@@ -21,7 +23,7 @@ final class ProxyState: Sendable {
     /// Blocks.
     func handle(_ request: ProxyRequest, ports: ProxyPorts) throws -> ProxyReply {
         if let trust = request.trust {
-            let tls = try trust.authority.map { try TLSContexts($0, roots: trust.roots) }
+            let tls = try TLSContexts(roots: trust.roots)
             shared.withLock {
                 $0.tls = tls
                 $0.forwardProxy = trust.forwardProxy
@@ -56,13 +58,13 @@ final class ProxyState: Sendable {
             else { return nil }
             return Route(
                 machine: machine, policy: policy, address: connection.address, port: connection.port,
-                isScoped: connection.isScoped, forwardProxy: shared.forwardProxy)
+                entrance: connection.entrance, forwardProxy: shared.forwardProxy)
         }
     }
 
     func tls() throws -> TLSContexts {
         guard let tls = shared.withLock({ $0.tls }) else {
-            throw CoveyError(.unavailable, "the egress proxy has no CA")
+            throw CoveyError(.unavailable, "the egress proxy has not been configured")
         }
         return tls
     }
@@ -81,6 +83,19 @@ final class ProxyState: Sendable {
             shared.connections[connection.machine]?[ObjectIdentifier(connection)] = nil
             if shared.connections[connection.machine]?.isEmpty == true { shared.connections[connection.machine] = nil }
         }
+    }
+
+    /// Returns false if the VM has too many.
+    func addStream(of machine: MachineID) -> Bool {
+        shared.withLock { shared in
+            guard shared.streams[machine] ?? 0 < Self.mostStreamsPerVM else { return false }
+            shared.streams[machine, default: 0] += 1
+            return true
+        }
+    }
+
+    func removeStream(of machine: MachineID) {
+        shared.withLock { $0.streams[machine] = $0.streams[machine].flatMap { $0 > 1 ? $0 - 1 : nil } }
     }
 
     func log(_ attempt: ConnectionAttempt, of machine: MachineID) {

@@ -34,10 +34,12 @@ struct Networking: Sendable {
             settings.resolvers.isEmpty
             ? .file("/etc/resolv.conf") : .fixed(settings.resolvers.map { SocketEndpoint($0, port: 53) })
         host = DaemonNetwork(base: network, opener: opener)
+        var dns = NamesSettings(
+            host: settings.namesEndpoint.map { SocketEndpoint($0.address, port: $0.port) }, upstreams: upstreams,
+            link: { HostNetwork.bridge(of: $0.id, instance: instance) })
+        dns.forwardProxy = settings.node.proxy.flatMap(ForwardProxy.init(url:))?.host
         let server = NamesServer(
-            NamesSettings(
-                host: settings.namesEndpoint.map { SocketEndpoint($0.address, port: $0.port) }, upstreams: upstreams,
-                link: { HostNetwork.bridge(of: $0.id, instance: instance) }), reactor: reactor,
+            dns, reactor: reactor,
             listener: AnswerRecorder(host: network, opener: opener, logger: logger), policies: policies)
         names = server
         connections = [network, server]

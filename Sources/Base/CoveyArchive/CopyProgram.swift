@@ -46,7 +46,9 @@ package enum CopyProgram {
     }
 
     /// Does it on the standard descriptors. Returns the exit code: 0, or 1 with the failure said.
-    package static func run(_ arguments: some Sequence<String>) -> Int32 {
+    package static func run(
+        _ arguments: some Sequence<String>, revise: @escaping (String) -> Packer.Revision = { _ in .keep }
+    ) -> Int32 {
         guard let task = Task(arguments) else { return 2 }
         var report = CopyReport()
         let say = { (bytes: [UInt8]) in
@@ -59,6 +61,7 @@ package enum CopyProgram {
                 let packer = Packer(options, to: STDOUT_FILENO)
                 // A guest packs one file system to make a layer of it.
                 packer.fillsHoles = options.staysOnFileSystem
+                packer.revise = revise
                 packer.onNote = { note in if let bytes = report.note(note) { say(bytes) } }
                 try packer.pack(path)
             case .unpack(let path, let options):

@@ -50,12 +50,21 @@ package final class Packer {
     private var links: [[UInt64]: [UInt8]] = [:]
     private var folders: [Open] = []
 
+    /// What becomes of a file in the archive.
+    package enum Revision: Equatable {
+        case keep
+        case omit
+        case replace([UInt8])
+    }
+
     /// Bytes that were written.
     package private(set) var position: Int64 = 0
     /// Called with ``position`` as it grows.
     package var onProgress: (Int64) -> Void = { _ in }
     /// Called with what was left out and why.
     package var onNote: (String) -> Void = { _ in }
+    /// Asked for each regular file, by its path.
+    package var revise: (String) -> Revision = { _ in .keep }
     /// Whether holes are written as zeros. dockerd cannot save a layer that has sparse entries.
     var fillsHoles = false
 
@@ -184,6 +193,11 @@ package final class Packer {
     private func file(
         at parent: Int32, _ own: [UInt8], _ path: [UInt8], _ facts: stat, _ entry: inout TarEntry, follows: Bool
     ) throws {
+        switch revise(String(decoding: path, as: UTF8.self)) {
+        case .keep: break
+        case .omit: return
+        case .replace(let bytes): return try put(bytes, as: &entry)
+        }
         if facts.st_nlink > 1 {
             let key = [UInt64(facts.st_dev), UInt64(facts.st_ino)]
             if let first = links[key] {
@@ -224,6 +238,10 @@ package final class Packer {
         } catch {
             throw problem("reading", path, errno: error.errno)
         }
+        try put(bytes, as: &entry)
+    }
+
+    private func put(_ bytes: [UInt8], as entry: inout TarEntry) throws {
         entry.size = Int64(bytes.count)
         try put(TarHeader.bytes(entry))
         try put(bytes)

@@ -55,9 +55,9 @@ package final class AgentServer {
         self.hello = hello
         self.duties = duties
         if let configured {
-            defaults = ProgramDefaults(configured, resetsOOMScore: true)
+            defaults = ProgramDefaults(configured, trust: duties.trust, resetsOOMScore: true)
             self.hello.hostname = configured.hostname
-            self.hello.hasSecrets = !configured.secrets.isEmpty
+            self.hello.note(configured.secrets, duties.trust)
         }
         self.link = try AgentLink(link, loop: loop)
         watchMemory(configured?.memory)
@@ -256,8 +256,8 @@ package final class AgentServer {
         case .copyShare(let copy): try ShareMounts.store(copy)
         case .setSecrets(let secrets):
             guard hello.configured else { throw CoveyError(.conflict, "the VM is not configured") }
-            hello.hasSecrets = !secrets.isEmpty
             defaults.set(secrets)
+            defer { hello.note(secrets, duties.trust) }
             try duties.setSecrets(secrets)
         case .shareKernel(let member):
             guard hello.configured, !hello.held || MemberGroup.workload != nil, goingDown == nil, getpid() == 1 else {
@@ -344,12 +344,13 @@ package final class AgentServer {
     private func configure(_ configuration: GuestConfiguration) throws(CoveyError) -> GuestConfigured {
         if let problem = hello.problem { throw problem }
         if hello.configured { return .already }
-        defaults = ProgramDefaults(configuration, resetsOOMScore: try duties.configure(configuration))
+        let resetsOOMScore = try duties.configure(configuration)
+        defaults = ProgramDefaults(configuration, trust: duties.trust, resetsOOMScore: resetsOOMScore)
         if defaults.main != nil || Membership.current != nil { defaults.watches = WatchService(configuration.mounts) }
         watchMemory(configuration.memory)
         hello.configured = true
         hello.hostname = configuration.hostname
-        hello.hasSecrets = !configuration.secrets.isEmpty
+        hello.note(configuration.secrets, duties.trust)
         loop.post { self.tell(.configured) }
         BootHook.start(defaults)
         switch configuration.purpose {

@@ -9,6 +9,8 @@ package protocol MachineDuties: AnyObject {
     func configure(_ configuration: GuestConfiguration) throws(CoveyError) -> Bool
     /// Whether the init that PID 1 was handed to will say when it is ready.
     var initSpeaks: Bool { get }
+    /// The CAs that programs get beside the image's.
+    var trust: GuestTrust? { get }
     /// Sets the wall clock.
     func setClock(_ time: Timestamp) throws(CoveyError)
     /// Corrects the wall clock gradually. Returns false if it is too far off, and must be set.

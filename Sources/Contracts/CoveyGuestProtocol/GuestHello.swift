@@ -65,6 +65,8 @@ package struct GuestAbilities: OptionSet, Hashable, Sendable {
     /// Keeps a limited workload in a cgroup that can be frozen alone, mounts parts of volumes and disks behind a barrier,
     /// mounts shares while it runs, and follows ``GuestRequest/returnMemory(_:)``.
     package static let room = GuestAbilities(rawValue: 1 << 52)
+    /// Adds certificates without replacing any trust of the image, so that a VM without secrets can be given some.
+    package static let trust = GuestAbilities(rawValue: 1 << 55)
 }
 
 /// When the stages of a guest's boot were reached, on the guest's clock since its kernel started.
@@ -110,8 +112,12 @@ package struct GuestHello: Hashable, Sendable {
     package var held: Bool
     /// Whether it has execs that a fork keeps.
     package var hasDetachedExecs = false
-    /// Whether it has ``GuestSecrets``, which may have been withdrawn since.
+    /// Whether it has variables or files of ``GuestSecrets``, which may have been withdrawn since.
     package var hasSecrets = false
+    /// Its ``GuestSecrets/certificateChecksum``.
+    package var certificateChecksum: UInt32?
+    /// Whether it is configured, and needs no ``GuestSecrets/publicRoots``.
+    package var hasPublicRoots = false
 
     /// Makes a hello.
     package init(

@@ -19,6 +19,8 @@ extension GuestHello {
         out.put(13, flag: held)
         out.put(14, flag: hasDetachedExecs)
         out.put(15, flag: hasSecrets)
+        out.put(16, certificateChecksum.map { UInt64($0) })
+        out.put(17, flag: hasPublicRoots)
         return out.bytes
     }
 
@@ -38,6 +40,8 @@ extension GuestHello {
             hostname: fields.plainText(11), ready: try fields.flag(12), held: try fields.flag(13))
         hello.hasDetachedExecs = try fields.flag(14)
         hello.hasSecrets = try fields.flag(15)
+        hello.certificateChecksum = try fields.number(16, as: UInt32.self)
+        hello.hasPublicRoots = try fields.flag(17)
         return hello
     }
 }

@@ -6,7 +6,7 @@ package protocol EgressProxy: Sendable {
     func machines() async -> Set<MachineID>
 
     /// Makes it serve exactly these VMs. It is started if necessary, and stopped when there are none (nil is returned).
-    func apply(_ machines: [MachineID: ProxiedMachine], trust: ProxyTrust) async throws -> ProxyPorts?
+    func apply(_ machines: [MachineID: ProxiedMachine], trust: ProxyTrust) async throws -> ProxyRouting?
 
     /// Returns when a proxy has exited that was still needed.
     func waitForFailure() async throws
@@ -23,10 +23,46 @@ package struct ProxyPorts: Hashable, Codable, Sendable {
     package let general: UInt16
     /// For destinations that only a rule with an ``HTTPScope`` allows.
     package let scoped: UInt16
+    /// For VMs whose rules allow names, but not the ``ForwardProxy`` itself. Nil in an earlier release.
+    package let forward: UInt16?
+    /// For a ``ForwardProxy`` on the host, which the egress policy does not apply to. Nil in an earlier release.
+    package let host: UInt16?
 
-    package init(general: UInt16, scoped: UInt16) {
+    package init(general: UInt16, scoped: UInt16, forward: UInt16? = nil, host: UInt16? = nil) {
         self.general = general
         self.scoped = scoped
+        self.forward = forward
+        self.host = host
+    }
+}
+
+/// Where the firewall sends connections for the proxy.
+package struct ProxyRouting: Hashable, Sendable {
+    /// For new connections.
+    package var ports: ProxyPorts
+    /// Of the proxies of earlier releases, which still have connections.
+    package var draining: [ProxyPorts] = []
+    /// The port of the ``ForwardProxy``, if there is one.
+    package var forwardPort: UInt16?
+
+    package init(_ ports: ProxyPorts) { self.ports = ports }
+
+    package var all: [ProxyPorts] { [ports] + draining }
+}
+
+/// The HTTP proxy that guests are told to use.
+package struct ForwardProxy: Hashable, Codable, Sendable {
+    /// A name in lower case, or an address.
+    package let host: String
+    package let port: UInt16
+
+    /// From a URL such as `http://USER@HOST:PORT/`.
+    package init?(url: String) {
+        guard let authority = url.split(separator: "/").prefix(2).last?.split(separator: "@").last else { return nil }
+        let colon = authority.hasSuffix("]") ? nil : authority.lastIndex(of: ":")
+        guard let port = colon.map({ UInt16(authority[$0...].dropFirst()) }) ?? 80 else { return nil }
+        host = authority[..<(colon ?? authority.endIndex)].filter { !"[]".contains($0) }.lowercased()
+        self.port = port
     }
 }
 
@@ -37,6 +73,8 @@ package struct ProxiedMachine: Hashable, Codable, Sendable {
     /// By name: its secrets with hosts, and those of its header rules.
     package var secrets: [String: DecryptedSecret] = [:]
     package var headers: [HeaderRule] = []
+    /// Nil unless it ``needsCA``, and if the CA cannot be decrypted.
+    package var authority: ProxyTrust.Authority?
 
     package init() {}
 
@@ -62,12 +100,9 @@ package struct ProxyTrust: Hashable, Codable, Sendable {
         }
     }
 
-    /// Nil while no VM needs it.
-    package var authority: Authority?
     /// The CAs that servers are verified with, beside the host's.
     package var roots: [String] = []
-    /// The guests' HTTP proxy, whose requests name other hosts.
-    package var forwardProxy: HostPattern?
+    package var forwardProxy: ForwardProxy?
 
     package init() {}
 }

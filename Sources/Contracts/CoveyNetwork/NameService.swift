@@ -8,6 +8,9 @@ package protocol NameService: Sendable {
     /// Changes some interfaces of the last state, at a cost that does not grow with the others.
     func replace(_ old: [HostedInterface], with new: [HostedInterface])
 
+    /// Treats the answers that another VM got, and that have not expired, as if this one had got them.
+    func repeatAnswers(of source: MachineID, to machine: MachineID) async
+
     /// What it cannot do: an address where a foreign server listens, with its program where that can be seen.
     func problems() async -> [String]
 

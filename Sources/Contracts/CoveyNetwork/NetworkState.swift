@@ -11,7 +11,7 @@ package struct NetworkState: Hashable, Sendable {
     /// Nil if no VM has one. Their networks are among ``networks``.
     package var clusterPorts: ClusterPorts?
     /// Nil while there is no egress proxy. What would be diverted for a name rule is denied then.
-    package var proxy: ProxyPorts?
+    package var proxy: ProxyRouting?
 
     /// A state; empty carries nothing.
     package init(networks: [HostedNetwork] = [], interfaces: [HostedInterface] = []) {
@@ -92,6 +92,8 @@ package struct HostedInterface: Hashable, Sendable {
     package var reachesHost = false
     /// The TCP ports that go through the egress proxy, beside all TCP that a name rule allows; nil if nothing does.
     package var proxiedPorts: [UInt16]?
+    /// See ``MachineSpec/hasTenantCA``.
+    package var hasTenantCA = false
     /// The names of its VM's secrets.
     package var secrets: [String] = []
     package var headers: [HeaderRule] = []

@@ -30,6 +30,7 @@ package struct NoNames: NameService {
 
     package func update(_ names: NameState) async {}
     package func replace(_ old: [HostedInterface], with new: [HostedInterface]) {}
+    package func repeatAnswers(of source: MachineID, to machine: MachineID) {}
     package func problems() async -> [String] { [] }
 
     package func run() async throws {

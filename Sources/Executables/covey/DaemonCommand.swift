@@ -132,6 +132,7 @@ struct DaemonCommand: AsyncParsableCommand {
         settings.spareTaps = configuration.taps
         settings.guestAuthorities = configuration.guestCA
         settings.node.proxy = configuration.guestProxy
+        settings.node.installsCAAtBoot = configuration.guestEgressCA == .boot
         settings.node.kernelArguments = configuration.guestKernelArguments
         settings.node.containerMemory = configuration.dockerMemory
         settings.node.bootTemplates = configuration.bootTemplates

@@ -5,6 +5,12 @@ package struct DaemonConfiguration: Hashable, Sendable {
     /// Whether machines have networks.
     package enum NetworkMode: String, CaseIterable, Sendable { case auto, off }
 
+    /// When a VM gets the CA of the egress proxy.
+    package enum EgressCATime: String, CaseIterable, Sendable {
+        case boot
+        case onDemand = "on-demand"
+    }
+
     /// An address with a port.
     package struct Endpoint: Hashable, Sendable {
         package var address: IPAddress
@@ -77,6 +83,7 @@ package struct DaemonConfiguration: Hashable, Sendable {
     package var trashLimit: ByteCount
     /// A PEM file of further authorities that machines trust; nil is none.
     package var guestCA: String?
+    package var guestEgressCA: EgressCATime
     /// Where state is kept: an address that begins with `etcd://`, or `etcd` for a member of the root's own; nil is
     /// the root's own file.
     package var store: String?

@@ -66,7 +66,8 @@ package struct ResolvedConfiguration: Sendable {
             bootTemplates: try reader.number(.machineBootTemplates, 0...256),
             trashHours: try reader.number(.trashHours, 0...8760),
             trashLimit: try reader.size(.trashLimit, .mebibytes(1)...(.gibibytes(1 << 20))),
-            guestCA: try reader.path(.guestCA), store: try reader.store(), nodeName: try reader.nodeName(),
+            guestCA: try reader.path(.guestCA), guestEgressCA: try reader.word(.guestEgressCA),
+            store: try reader.store(), nodeName: try reader.nodeName(),
             etcdListen: try reader.memberAddress(), etcdJoin: try reader.members(),
             etcdAuthority: try reader.path(.etcdAuthority), clusterTimeout: try reader.number(.clusterTimeout, 3...600),
             clusterWatchdog: try reader.path(.clusterWatchdog),
@@ -374,6 +375,7 @@ private struct SettingReader {
         case .consoleLimit: "16M"
         case .diskStrategy: "auto"
         case .dockerMemory: "1G"
+        case .guestEgressCA: "boot"
         case .logFormat: "text"
         case .logLevel: "info"
         case .machineAccel: "auto"

@@ -19,6 +19,7 @@ package enum SettingKey: String, CaseIterable, Sendable {
     case etcdJoin = "etcd.join"
     case etcdListen = "etcd.listen"
     case guestCA = "guest.ca"
+    case guestEgressCA = "guest.egress-ca"
     case guestKernelArguments = "guest.kernel-arguments"
     case guestProxy = "guest.proxy"
     case httpListen = "http.listen"
@@ -92,6 +93,8 @@ package enum SettingKey: String, CaseIterable, Sendable {
             "ADDRESS:PORT on which the managed etcd member serves other hosts; peers use the next port "
                 + "(default: local only)"
         case .guestCA: "PEM file of additional CAs that VMs trust"
+        case .guestEgressCA:
+            "when a VM gets the egress proxy's CA: boot, or on-demand with its first secret or URL rule"
         case .guestKernelArguments: "space-separated additions to the kernel command line of every VM"
         case .guestProxy: "HTTP proxy for processes in VMs, as http://HOST:PORT"
         case .httpListen: "ADDRESS:PORT of the HTTP API, web console and metrics; TLS unless it is loopback"

@@ -11,7 +11,7 @@ struct LongPackageTests {
     func life() async throws {
         let next = try file("COVEY_PACKAGE_NEXT")
         try await withRunningVM { host in
-            try await upgrade(host, next)
+            try await withProxiedStream(host) { try await upgrade(host, next) }
             try await reload(host)
             try await remove(host)
         }
@@ -152,6 +152,37 @@ struct LongPackageTests {
         #expect(journal.contains { $0.hasPrefix("Stopped covey.service") }, "\(journal)")
         try await resolved(host)
         try await host.succeed("covey vm rm -f boots")
+    }
+
+    /// The egress proxy runs within the units' restrictions, and an upgrade replaces it without ending a connection.
+    private func withProxiedStream(_ host: PackagedHost, during body: () async throws -> Void) async throws {
+        let site = """
+            set -e
+            ip netns add site
+            ip link add site type veth peer name inner netns site
+            ip address add 198.51.100.2/24 dev site && ip link set site up
+            ip -n site address add 198.51.100.1/24 dev inner && ip -n site link set inner up
+            systemd-run -q --unit site ip netns exec site busybox nc -ll -p 80 -e cat
+            echo value | covey secret create api --for api.example
+            covey vm set one --secret TOKEN=api
+            covey exec -d one -- sh -c 'while sleep 1; do echo 1; done | nc 198.51.100.1 80 >/tmp/echoed'
+            """
+        try await host.succeed(site)
+        func expectEchoes() async throws {
+            let count = try await host.lines("covey exec one -- cat /tmp/echoed || true").count
+            try await eventually("the stream continues", within: .seconds(120)) {
+                try await host.lines("covey exec one -- cat /tmp/echoed || true").count > count + 1
+            }
+        }
+        let proxies = "grep -hs egress-proxy /proc/[0-9]*/cgroup"
+        try await expectEchoes()
+        #expect(try await host.succeed("covey vm connections one").text.contains("no secret is sent"))
+        #expect(try await host.lines(proxies).count == 1)
+        try await body()
+        try await expectEchoes()
+        #expect(try await host.lines(proxies).count == 2)
+        #expect(try await host.lines("covey exec one -- sh -c '(echo 2; sleep 5) | nc 198.51.100.1 80'") == ["2"])
+        try await host.succeed("systemctl stop site && ip netns delete site")
     }
 
     private func upgrade(_ host: PackagedHost, _ next: String) async throws {

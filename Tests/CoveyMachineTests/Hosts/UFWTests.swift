@@ -46,6 +46,10 @@ struct UFWTests {
                 let served = try await network.runOutside("curl -sS --noproxy '*' http://198.51.100.2:8080/x")
                 #expect(served.text == "served\n", "\(served)")
             }
+            try await host.succeed("vm", "set", "one", "--egress", "http://web.example")
+            #expect(try await host.guest("one", "timeout 20 wget -qO- http://web.example/").code == 0)
+            let log = try await host.succeed("vm", "connections", "one").lines
+            #expect(log.contains { $0.contains("http") && $0.contains("allowed") }, "the egress proxy: \(log)")
         }
     }
 }

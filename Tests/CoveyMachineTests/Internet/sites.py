@@ -71,6 +71,9 @@ class Site(BaseHTTPRequestHandler):
         elif self.path.startswith("/repo/"):
             text = "ref: refs/heads/main\n" if self.path.endswith("HEAD") else f"{digest}\trefs/heads/main\n"
             self.reply(text, 200 if credential else 401, WWW_Authenticate='Basic realm="git"')
+        elif self.path.startswith("/simple/"):
+            link = f'<a href="digest-1+d{digest}.tar.gz">digest</a>'
+            self.reply(link, Content_Type="text/html")
         else:
             self.reply(digest + "\n", X_Seen=self.headers.get("Authorization", ""))
 

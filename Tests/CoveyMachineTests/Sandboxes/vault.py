@@ -27,6 +27,9 @@ https.get(e.URL, {headers: {Authorization: "Bearer " + e.TOKEN}}, (response) => 
 }
 WEBSOCKET = """node --experimental-websocket -e 'const socket = new WebSocket("wss://api.example/")
 socket.onmessage = ({data}) => { console.log(data); setTimeout(() => socket.send(data), 200) }'"""
+# It calls the site for each request. Node reads its CAs once.
+SERVER = """node -e 'http.createServer((_, reply) => https.get("https://api.example/", {agent: false},
+(response) => response.pipe(reply)).on("error", (error) => reply.end(error.code))).listen(8000)'"""
 
 
 def digest(text):
@@ -97,8 +100,41 @@ class Agent(Case):
         for url in ("other.example", "api.example:8443", "203.0.113.1 -H 'Host: api.example'"):
             self.assertEqual(sh(f"{CURL} https://{url}"), unreplaced)
         self.assertIn("issuer: CN=sites-ca", sh("curl -sv https://other.example/"))
+        self.assertIn("curl: (60)", sh(f"{CURL} https://wrong.example/"))
+        self.assertEqual(sh(f"{CURL} -k https://wrong.example/"), unreplaced)
+        self.assertTrue(logged(name="wrong.example", detail="no secret is sent: the server's certificate is for another"))
+        self.egress("https://wrong.example")
         self.assertIn("curl: (35)", sh(f"{CURL} -k https://wrong.example/"))
-        self.assertTrue(logged(verdict="failed", name="wrong.example", detail="certificate"))
+
+    def test_the_log_explains(self):
+        self.egress("open")
+        sh("curl https://api.example/?key=$TOKEN; curl https://api.example/ -d key=$TOKEN; curl https://other.example/")
+        sh("curl --cacert /usr/share/ca-certificates/mozilla/ISRG_Root_X1.crt --capath /tmp https://api.example/")
+        sh("curl --resolve api.example:443:203.0.113.53 http://203.0.113.53/")
+        reasons = ["in the URL", "in the body", "has none for this host", "may not trust", "has refused the connection"]
+        for reason in reasons:
+            self.assertTrue(logged(detail=reason), reason)
+
+    def test_the_limit_of_connections(self):
+        """It also shows that the tests before it have left no connection open."""
+        hold = """import socket
+def connect():
+    try: return socket.create_connection(("api.example", 7000))
+    except ConnectionResetError: return None
+def echoes(one):
+    try: return one.send(bytes(1)) and one.recv(1)
+    except ConnectionError: return False
+held = [connect() for _ in range(1030)]
+print(sum(1 for one in held if one and echoes(one)))"""
+        self.assertEqual(sh(f"ulimit -n 4096; python3 -c '{hold}'"), "1024", logged(kind="tcp"))
+        self.assertTrue(logged(verdict="denied", detail="its limit of 1024 connections"))
+        eventually(lambda: sh(ASK) == self.digest)
+
+    def test_a_fork_keeps_resolved_addresses(self):
+        self.assertEqual(sh(ASK), self.digest)
+        copy = covey("fork", "-q", "agent")
+        self.addCleanup(covey, "rm", "-f", copy)
+        self.assertEqual(sh(f"{ASK} --resolve api.example:443:203.0.113.1", copy), self.digest)
 
     def test_methods_and_paths(self):
         self.egress("GET https://api.example/v1/*")
@@ -192,11 +228,14 @@ class Sandboxes(Case):
         made = Secret.create("Model", "first-value", metadata={"team": "a"})
         rules = {"api.example": [{"transform": {"headers": {"Authorization": "Bearer " + Secret.fill("model")}}}]}
         network = {"allow_out": ["api.example"], "deny_out": ["0.0.0.0/0"], "rules": rules}
-        box = self.keep(Sandbox.create(network=network))
+        box = self.keep(Sandbox.create())
+        box.commands.run(SERVER, background=True).disconnect()
 
         def ask():
-            return box.commands.run(ASK, timeout=180).stdout.strip()
+            return box.commands.run("curl -sS --retry 60 --retry-connrefused 127.0.0.1:8000", timeout=180).stdout.strip()
 
+        self.assertEqual(ask(), digest(""))
+        box.update_network(network)
         self.assertEqual(ask(), digest("first-value"))
         self.assertEqual(box.get_info().network["rules"], rules)
         self.assertEqual(Secret.update(made.secret_id, "second-value").version, 2)
@@ -205,6 +244,46 @@ class Sandboxes(Case):
         box.update_network({})
         self.assertEqual(ask(), digest(""))
         self.assertEqual([Secret.destroy("model"), Secret.exists("model")], [True, False])
+
+    def test_a_server_from_a_snapshot_and_a_pool(self):
+        expected = self.secret()
+        call = "curl -sS --retry 60 --retry-connrefused 127.0.0.1:8000"
+        with Sandbox.create() as seed:
+            seed.commands.run(SERVER, background=True).disconnect()
+            self.assertEqual(seed.commands.run(call, timeout=180).stdout.strip(), digest(""))
+            seed.create_snapshot(name="server")
+        self.addCleanup(covey, "snapshot", "rm", "server")
+        covey("pool", "create", "servers", "--from", "server", "--size", "1")
+        self.addCleanup(covey, "pool", "rm", "servers")
+        covey("secret", "rotate-key")
+        rules = {"api.example": [{"transform": {"headers": {"Authorization": "Bearer " + Secret.fill("key")}}}]}
+        for template in ("server", "servers"):
+            with Sandbox.create(template, network={"rules": rules}) as box:
+                self.assertEqual(box.commands.run(call, timeout=180).stdout.strip(), expected)
+
+    def test_denied_addresses(self):
+        network = {"deny_out": ["203.0.113.0/24"], "allow_out": ["203.0.113.2"]}
+        box = self.keep(Sandbox.create(network=network))
+
+        def reached():
+            script = "for host in 203.0.113.1 203.0.113.2 other.example; do curl -so /dev/null $host; echo $?; done"
+            return [code == "0" for code in sh(script, box.sandbox_id).split()]
+
+        self.assertEqual(reached(), [False, True, False])
+        self.assertEqual(box.get_info().network["deny_out"], network["deny_out"])
+        rules = {"api.example": [{"transform": {"headers": {"X-Team": "a"}}}]}
+        box.update_network({"deny_out": ["203.0.113.2"], "rules": rules})
+        self.assertEqual(reached(), [True, False, True])
+        self.refused(Exception, "not an address", box.update_network, {"deny_out": ["other.example"]})
+
+    def test_each_tenant_has_a_ca(self):
+        covey("tenant", "create", "other")
+        covey("kernel", "share")
+        covey("image", "share", "dev")
+        show = "openssl storeutl -noout -text $NODE_EXTRA_CA_CERTS | grep -o 'Subject: .*Covey.*'"
+        for tenant in ("default", "other"):
+            subjects = covey("run", "--tenant", tenant, "--rm", "dev", "--", "sh", "-c", show)
+            self.assertEqual(subjects, f"Subject: CN=Covey egress CA of {tenant}")
 
     def test_mcp(self):
         async def ask():

@@ -32,14 +32,14 @@ extension TestHost {
         }
     }
 
-    func start(copying source: String) async throws {
+    func start(copying source: String, under wrapper: [String] = []) async throws {
         let script = """
             cp -a "$1/state" "$1/images" "$2/"
             cp -al "$1/kernels" "$2/" 2>/dev/null || cp -a "$1/kernels" "$2/"
             jq --arg id "$3" '.instance = $id' "$1/state/identity.json" >"$2/state/identity.json"
             """
         try await runScript(script, source, root, "\(InstanceID(random: .random(in: .min ... .max)))")
-        try await start()
+        try await start(under: wrapper)
     }
 
     /// Stops the daemon, and copies what ``start(copying:)`` needs into a directory.

@@ -29,6 +29,15 @@ struct LongSandboxTests {
     @Test("stock clients use a secret that the VM never has")
     func secrets() async throws { try await SandboxClients.run(["vault"], images: [.dev], hasSites: true) }
 
+    @Test("stock clients trust the same with a secret, whatever their image's settings")
+    func trust() async throws { try await SandboxClients.runMatrix(["matrix.Images"]) }
+
+    @Test("stock clients get a secret through a company's proxy, and over HTTP/2")
+    func routes() async throws {
+        try await SandboxClients.runMatrix(["matrix.Proxy"], proxy: "http://proxy.example:3128")
+        try await SandboxClients.runMatrix(["matrix.Streams"])
+    }
+
     @Test("the manual's sandbox with a secret prints what it shows")
     func manual() async throws { try await SandboxClients.run(["manual"], images: [.dev], hasSites: true) }
 
@@ -78,34 +87,52 @@ enum SandboxClients {
     static func command(_ modules: [String], _ programs: Programs, _ environment: [String]) -> [String] {
         let profile: [String] = Programs.profileVariable.map { [$0] } ?? []
         return [
-            "env", "-i", "PATH=\(programs.folder):/usr/bin",
+            "env", "-i", "PATH=\(programs.folder):/usr/bin:/usr/sbin",
             "PYTHONPATH=\(Programs.checkout)/Tests/CoveyMachineTests/Sandboxes",
         ] + profile + environment
             + ["\(Programs.checkout)/.build/sandboxes/bin/python", "-B", "-m", "unittest", "-v"] + modules
     }
 
+    static func runMatrix(_ modules: [String], proxy: String? = nil) async throws {
+        let directory = "\(Programs.checkout)/Tests/CoveyMachineTests/Sandboxes/clients"
+        let recipe = try await runScript(#"cat "$1"/* | sha256sum"#, directory).text
+        let fixtures = try await RunCache.persistent("https-clients", recipe: recipe) {
+            try await SoftwareScope.build(["\(directory)/fixture.sh", $0])
+        }
+        try await run(modules, images: [], variables: ["FIXTURES=\(fixtures)"], hasSites: true, proxy: proxy)
+    }
+
     /// The daemon has no route out.
-    static func run(_ modules: [String], images: [BuiltInImage], variables: [String] = [], hasSites: Bool = false)
-        async throws
-    {
+    static func run(
+        _ modules: [String], images: [BuiltInImage], variables: [String] = [], hasSites: Bool = false,
+        proxy: String? = nil
+    ) async throws {
         let root = try await root(with: images)
         try await TestNetwork.with { network in
             guard hasSites else { return try await runClients(network, configuration: "") }
-            let names = ["api", "other", "third", "wrong"].map { ("\($0).example", ["203.0.113.1"]) }
-            try network.answer(Dictionary(uniqueKeysWithValues: names))
+            let names = ["api", "other", "private", "third", "wrong"].map { ("\($0).example", ["203.0.113.1"]) }
+            try network.answer(Dictionary(uniqueKeysWithValues: names + [("proxy.example", ["203.0.113.2"])]))
             try await TestSites.with { sites in
                 try await sites.serve(in: network.enterOutside) {
+                    let guest = "guest:\n  ca: \(sites.ca)\n  proxy: \(proxy ?? "")\n"
+                    let places = [
+                        "SITES=\(parentFolder(sites.ca))", "OUTSIDE=\(network.enterOutside.joined(separator: " "))",
+                        "PROXY=\(proxy ?? "")",
+                    ]
                     try await runClients(
-                        network, configuration: "network:\n  resolvers: 203.0.113.53\nguest:\n  ca: \(sites.ca)\n")
+                        network, configuration: "network:\n  resolvers: 203.0.113.53\n\(guest)", places: places)
                 }
             }
         }
 
-        func runClients(_ network: TestNetwork, configuration: String) async throws {
+        func runClients(_ network: TestNetwork, configuration: String, places: [String] = []) async throws {
             try await TestHost.with(configuration: configuration, in: network, start: false) { host in
-                try await host.start(copying: root)
+                // The node has to resolve the proxy's name too.
+                let hosts = #"echo 203.0.113.2 proxy.example >"$0" && mount --bind "$0" /etc/hosts && exec "$@""#
+                let wrapper = ["unshare", "--mount", "sh", "-c", hosts, "\(host.folder)/hosts"]
+                try await host.start(copying: root, under: proxy == nil ? [] : wrapper)
                 let environment =
-                    variables + [
+                    variables + places + [
                         "COVEY_HOST=\(host.socket)", "HOME=\(host.folder)", "COVEY_TEST_REQUESTS=\(host.folder)",
                     ]
                 try await untilFirst {

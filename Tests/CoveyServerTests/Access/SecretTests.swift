@@ -32,6 +32,34 @@ struct SecretTests {
         }
     }
 
+    @Test(
+        "a tenant's CA is its own, its certificate needs no key, and a key without secrets is replaced when it is lost")
+    func authorities() async throws {
+        try await TestCluster.with { cluster in
+            let directory = "\(cluster.folder)/a-keys"
+            let vault = SecretVault(cluster.repositories, keys: NodeKeyRing(directory: directory, peers: nil))
+            func authority(_ tenant: String?, orElse new: String) async throws -> String {
+                try await vault.proxyCA(of: tenant) { (new, SecretValue(new)) }.text
+            }
+            for tenant in [nil, "default", "team"] { _ = try await authority(tenant, orElse: tenant ?? "store") }
+            _ = try await vault.rotate()
+            try await cluster.repositories.tenants.remove(Tenant("team"))
+            #expect(try await authority(nil, orElse: "new") == "store")
+            #expect(try await authority("default", orElse: "new") == "default")
+            #expect(try await authority("team", orElse: "new") == "new")
+
+            try removeTree(directory)
+            #expect(try await vault.proxyCertificate(of: "default") == "default")
+            try await cluster.local { try await $0.secrets.create("db", value: SecretValue("first")) }
+            #expect(try await vault.proxyCertificate(of: "default") == nil)
+            try removeTree(directory)
+            let refused = await code {
+                _ = try await cluster.local { try await $0.secrets.create("more", value: SecretValue("x")) }
+            }
+            #expect(refused == .corrupt)
+        }
+    }
+
     @Test("a value that cannot be used is refused, and not quoted")
     func badInput() async throws {
         try await TestCluster.with { cluster in

@@ -46,7 +46,7 @@ struct FirewallPlan: Hashable, Sendable {
     /// The addresses of the cluster's nodes; nil on a standalone host.
     var nodes: Overlay?
     /// Nil while there is no egress proxy.
-    var proxy: ProxyPorts?
+    var proxy: ProxyRouting?
     private var bridges: [HostedNetwork]
 
     /// The firewall of some networks, without machines.
@@ -84,7 +84,7 @@ struct FirewallPlan: Hashable, Sendable {
     /// All distinct policies that have rules.
     var ruled: [FirewallPolicy] {
         var seen: Set<String> = []
-        return machines.map(\.policy).filter { !$0.rules.isEmpty && seen.insert($0.chain).inserted }
+        return machines.map(\.policy).filter { $0.hasChain && seen.insert($0.chain).inserted }
     }
 
     /// The policies that divert connections to the egress proxy, by the chain that does it.
@@ -104,20 +104,33 @@ struct FirewallPolicy: Hashable, Sendable {
     let chain: String
     /// The rules of an allow-list.
     let rules: [EgressRule]
+    /// What an open policy denies, unless one of ``rules`` allows it.
+    let denied: [AddressBlock]
 
     /// What stands beside the openings of this policy, so that another policy does not keep them.
     let mark: String
     /// The chain that diverts to the egress proxy; nil if nothing is diverted.
     let divertChain: String?
     let proxiedPorts: [UInt16]
+    /// Whether it allows what no rule matches.
     let isOpen: Bool
+    /// Whether ``chain`` is its own.
+    let hasChain: Bool
 
     /// - Parameter proxiedPorts: As in ``HostedInterface``.
     init(_ policy: EgressPolicy, proxiedPorts: [UInt16]? = nil) {
-        rules = policy.rules
-        isOpen = policy == .open
-        mark = rules.isEmpty ? (isOpen ? "pass" : "deny") : "p_" + Self.mark(policy.description)
-        chain = rules.isEmpty || proxiedPorts == nil ? mark : mark + "_proxied"
+        if case .except(let denied, let allowed) = policy {
+            rules = allowed.map { EgressRule(target: .block($0)) }
+            self.denied = denied
+        } else {
+            rules = policy.rules
+            denied = []
+        }
+        isOpen = policy == .open || !denied.isEmpty
+        hasChain = !rules.isEmpty || !denied.isEmpty
+        let verdict = isOpen ? "pass" : "deny"
+        mark = hasChain ? "p_" + Self.mark(policy.description) : verdict
+        chain = isOpen || !hasChain || proxiedPorts == nil ? mark : mark + "_proxied"
         divertChain = proxiedPorts.map { "p_" + Self.mark("\(policy) \($0)") + "_divert" }
         self.proxiedPorts = proxiedPorts ?? []
     }

@@ -152,6 +152,11 @@ enum FirewallRules {
                 case .name, .domain: break
                 }
             }
+            if policy.isOpen {
+                lines += policy.denied.map { "\($0.address.isVersion6 ? "ip6" : "ip") daddr \($0) goto deny" }
+                lines += ["accept", "}"]
+                continue
+            }
             // It would have been diverted if there were a proxy.
             if policy.divertChain != nil { lines.append("meta l4proto tcp oifname != \(ours) goto deny") }
             for shape in policy.shapes where !shape.isScoped {

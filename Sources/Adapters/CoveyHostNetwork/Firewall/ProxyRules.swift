@@ -11,17 +11,32 @@ struct ProxyRules {
     let ours: String
 
     var chains: [String] {
-        guard let ports = plan.proxy else { return Self.chain("to_proxy", []) }
-        let own = "tcp dport { \(ports.general), \(ports.scoped) } ct direction original"
-        var lines = Self.chain("to_proxy", ["\(own) iifname \(ours) ct status dnat accept", "\(own) drop"])
+        guard let routing = plan.proxy else { return Self.chain("to_proxy", []) }
+        var lines = Self.chain("to_proxy", admission(routing))
         lines += Self.chain("divert_by_policy", ["ip saddr vmap @divert4", "ip6 saddr vmap @divert6"])
         // After published ports.
         let hook = "type nat hook prerouting priority -99; policy accept;"
-        lines += Self.chain("divert", [hook] + exemptions + ["goto divert_by_policy"])
+        let onHost = routing.forwardPort.map { port in
+            ["iifname @to_host", "ip saddr @to_host4", "ip6 saddr @to_host6"].map {
+                "iifname \(ours) \($0) tcp dport \(port) fib daddr type local goto divert_by_policy"
+            }
+        }
+        lines += Self.chain("divert", [hook] + (onHost ?? []) + exemptions + ["goto divert_by_policy"])
         for (name, policy) in plan.diverting.sorted(by: { $0.key < $1.key }) {
-            lines += Self.chain(name, Self.rules(of: policy, ports))
+            lines += Self.chain(name, Self.hostRules(of: policy, routing) + Self.rules(of: policy, routing))
         }
         return lines
+    }
+
+    /// Only diverted connections reach a proxy. Those to the host go on to the check of their VM's host access.
+    private func admission(_ routing: ProxyRouting) -> [String] {
+        func rules(_ ports: [UInt16?], _ verdict: String) -> [String] {
+            let list = ports.compactMap { $0?.description }.joined(separator: ", ")
+            let own = "tcp dport { \(list) } ct direction original"
+            return list.isEmpty ? [] : ["\(own) iifname \(ours) ct status dnat \(verdict)", "\(own) drop"]
+        }
+        return rules(routing.all.flatMap { [$0.general, $0.scoped, $0.forward] }, "accept")
+            + rules(routing.all.map(\.host), "return")
     }
 
     /// The host, VMs, other nodes, and what a tenant may not reach.
@@ -44,9 +59,15 @@ struct ProxyRules {
         return rules + AddressPolicy.privateBlocks.map { "iifname { \(bridges) } \(Self.match($0)) accept" }
     }
 
-    private static func rules(of policy: FirewallPolicy, _ ports: ProxyPorts) -> [String] {
+    private static func hostRules(of policy: FirewallPolicy, _ routing: ProxyRouting) -> [String] {
+        guard let port = routing.forwardPort, let target = routing.ports.host else { return [] }
+        let verdict = policy.proxiedPorts.contains(port) ? "redirect to :\(target)" : "accept"
+        return ["tcp dport \(port) fib daddr type local \(verdict)"]
+    }
+
+    private static func rules(of policy: FirewallPolicy, _ routing: ProxyRouting) -> [String] {
+        let ports = routing.ports
         func redirect(_ port: UInt16) -> String { "tcp dport \(port) redirect to :\(ports.general)" }
-        if policy.isOpen { return policy.proxiedPorts.map(redirect) }
         var rules: [String] = []
         for rule in policy.rules where rule.transport != .udp {
             guard case .block(let block) = rule.target else { continue }
@@ -55,12 +76,19 @@ struct ProxyRules {
             }
             rules.append("\(match(block)) \(OpeningShape(transport: .tcp, ports: rule.ports).condition)accept")
         }
+        if policy.isOpen {
+            return rules + policy.denied.map { "\(match($0)) accept" } + policy.proxiedPorts.map(redirect)
+        }
         let shapes = policy.shapes.filter { $0.transport != .udp }
         for shape in shapes.filter({ !$0.isScoped }) + shapes.filter(\.isScoped) {
             let condition = OpeningShape(transport: .tcp, ports: shape.ports).condition
             let action = "\(condition)redirect to :\(shape.isScoped ? ports.scoped : ports.general)"
             rules.append("ip saddr . ip daddr @o4_\(shape.name) \(action)")
             rules.append("ip6 saddr . ip6 daddr @o6_\(shape.name) \(action)")
+        }
+        // The proxy refuses these unless their destination is the guests' HTTP proxy.
+        if !shapes.isEmpty, let port = routing.forwardPort, let target = ports.forward {
+            rules.append("tcp dport \(port) redirect to :\(target)")
         }
         return rules
     }

@@ -11,11 +11,14 @@ struct FlowPlan: Sendable {
     let backends: Set<IPAddress>
     /// The VMs of this host, by address.
     let owners: [IPAddress: FlowHistory.Owner]
+    /// The ports at which the egress proxy alone decides what a connection may reach.
+    let forwardPorts: [UInt16]
 
     /// Extracts it from the plan of some networks.
     init(_ plan: FirewallPlan, networks: [HostedNetwork]) {
         self.networks = networks
         routes = PortRoutes(plan)
+        forwardPorts = plan.proxy?.all.compactMap(\.forward) ?? []
         backends = Set(plan.clusterPorts?.backends.map(\.address) ?? [])
         var owners: [IPAddress: FlowHistory.Owner] = [:]
         for machine in plan.machines {

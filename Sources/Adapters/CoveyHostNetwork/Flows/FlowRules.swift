@@ -100,9 +100,9 @@ struct FlowRules: Sendable {
             // It began while the ruleset was flushed, and would never be masqueraded.
             if flow.sender.address == flow.source.address, !flow.isAnswered, !isDiverted(flow) { return true }
         }
+        if isDiverted(flow), plan.forwardPorts.contains(flow.target.port) { return false }
         switch owner.policy {
-        case .open: return false
-        case .closed: return true
+        case .open, .closed, .except: return !owner.policy.isOpen(to: target)
         case .only(let rules): return !allows(flow, of: owner, rules.filter { fits($0, flow) })
         }
     }

@@ -14,12 +14,13 @@ final class Connection: Sendable {
     let destination: SocketAddress
     let address: IPAddress
     let port: UInt16
-    let isScoped: Bool
+    let entrance: Route.Entrance
     private let state: ProxyState
     private let channels = Mutex<[any Channel]>([])
+    private let tunnel = Mutex<Greeting.Tunnel?>(nil)
 
     /// Nil if the source is not a VM that the proxy serves.
-    init?(from source: SocketAddress, to destination: SocketAddress, isScoped: Bool, state: ProxyState) {
+    init?(from source: SocketAddress, to destination: SocketAddress, entrance: Route.Entrance, state: ProxyState) {
         guard let source = IPAddress(socket: source), let machine = state.machine(at: source),
             let address = IPAddress(socket: destination),
             let port = destination.port.flatMap({ UInt16(exactly: $0) })
@@ -29,18 +30,43 @@ final class Connection: Sendable {
         self.destination = destination
         self.address = address
         self.port = port
-        self.isScoped = isScoped
+        self.entrance = entrance
         self.state = state
     }
 
-    /// By the current rules; nil once the VM has gone.
-    var route: Route? { state.route(of: self) }
+    /// By the current rules; nil once the VM has gone, or may no longer reach the end of the tunnel.
+    var route: Route? {
+        let direct = state.route(of: self)
+        guard let tunnel = tunnel.withLock({ $0 }) else { return direct }
+        return direct?.through(to: tunnel.host, port: tunnel.port)
+    }
+
+    /// From now on, the rules and the log are about the end of a tunnel.
+    func enter(_ opened: Greeting.Tunnel) { tunnel.withLock { $0 = opened } }
 
     func tls() throws -> TLSContexts { try state.tls() }
 
     func log(_ kind: String, _ verdict: ConnectionAttempt.Verdict, name: String? = nil, _ detail: String? = nil) {
+        guard let tunnel = tunnel.withLock({ $0 }) else {
+            return state.log(
+                ConnectionAttempt(kind, verdict, name: name, address: address, port: port, detail: detail), of: machine)
+        }
+        log(kind, verdict, name: name, tunnel: tunnel, detail)
+    }
+
+    func log(
+        _ kind: String, _ verdict: ConnectionAttempt.Verdict, name: String? = nil, tunnel: Greeting.Tunnel,
+        _ detail: String?
+    ) {
         state.log(
-            ConnectionAttempt(kind, verdict, name: name, address: address, port: port, detail: detail), of: machine)
+            ConnectionAttempt(kind, verdict, name: name ?? tunnel.host, port: tunnel.port, detail: detail), of: machine)
+    }
+
+    /// Counts an HTTP/2 stream for its VM until the channel is closed. Returns false if the VM has too many.
+    func count(stream: any Channel) -> Bool {
+        guard state.addStream(of: machine) else { return false }
+        stream.closeFuture.whenComplete { [state, machine] _ in state.removeStream(of: machine) }
+        return true
     }
 
     /// Takes one of its two channels, on that channel's event loop.

@@ -22,6 +22,9 @@ final class HTTPRelay: ChannelDuplexHandler {
     /// Whether no request may follow, as after one that asks for an upgrade.
     private var isLastRequest = false
     private var isDiscarding = false
+    /// Whether the first pending request has a part of its response.
+    private var isAnswering = false
+    private var search = BodySearch()
     /// It is sent after the pending responses.
     private var refusal: CheckedRequest.Refusal?
 
@@ -48,7 +51,9 @@ final class HTTPRelay: ChannelDuplexHandler {
         guard !isDiscarding else { return }
         switch Self.unwrapInboundIn(data) {
         case .head(let head): begin(head, context)
-        case .body(let bytes): context.fireChannelRead(Self.wrapInboundOut(.body(.byteBuffer(bytes))))
+        case .body(let bytes):
+            if search.finds(in: bytes) { connection.log(kind, .allowed, name: pending.last?.name, BodySearch.finding) }
+            context.fireChannelRead(Self.wrapInboundOut(.body(.byteBuffer(bytes))))
         case .end(let trailers):
             let kept = trailers?.filter { !HeaderRule.reserved.contains($0.name.lowercased()) }
             context.fireChannelRead(Self.wrapInboundOut(.end(kept.map { HTTPHeaders($0) })))
@@ -59,6 +64,7 @@ final class HTTPRelay: ChannelDuplexHandler {
         switch Self.unwrapOutboundIn(data) {
         case .head(var head):
             status = head.status
+            isAnswering = true
             let isUpgrade = status == .switchingProtocols
             guard let request = pending.first, head.headers.normalizeFraming(head.version),
                 !isUpgrade || request.head.headers.contains(name: "upgrade")
@@ -79,6 +85,15 @@ final class HTTPRelay: ChannelDuplexHandler {
         }
     }
 
+    /// Only the end of the server's connection closes the guest's while a request is pending.
+    func close(context: ChannelHandlerContext, mode: CloseMode, promise: EventLoopPromise<Void>?) {
+        if let request = pending.first, !isAnswering, !isDiscarding, connection.route != nil {
+            isDiscarding = true
+            connection.log(kind, .failed, name: request.name, Explanation.unanswered)
+        }
+        context.close(mode: mode, promise: promise)
+    }
+
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         guard event is RulesChanged, let route = connection.route else {
             return context.fireUserInboundEventTriggered(event)
@@ -89,12 +104,10 @@ final class HTTPRelay: ChannelDuplexHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        if case .handshakeFailed? = error as? NIOSSLError {
-            connection.log(
-                kind, .failed, name: verifiedName, "the client ended the TLS handshake; it may not trust Covey's CA")
-        } else if let error = error as? HTTPParserError, error != .invalidEOFState {
+        if let error = error as? HTTPParserError, error != .invalidEOFState {
             connection.log(kind, .failed, name: verifiedName, "the request is not valid HTTP/1: \(error)")
         }
+        if !(error is NIOSSLError) { isDiscarding = true }
         context.fireErrorCaught(error)
     }
 
@@ -106,6 +119,7 @@ final class HTTPRelay: ChannelDuplexHandler {
             let request = try CheckedRequest(head, on: route, verifiedName: verifiedName)
             isLastRequest = head.headers.contains(name: "upgrade") || request.hasUnexpectedBody
             pending.append(request)
+            search = BodySearch()
             responses.http.write(data: .head(request.head))
             context.fireChannelRead(Self.wrapInboundOut(.head(request.head)))
             connection.log(kind, .allowed, name: request.name, request.secrets.detail)
@@ -132,6 +146,7 @@ final class HTTPRelay: ChannelDuplexHandler {
             return
         }
         _ = pending.popFirst()
+        isAnswering = false
         if pending.isEmpty, isLastRequest || refusal != nil { finish(context) }
     }
 

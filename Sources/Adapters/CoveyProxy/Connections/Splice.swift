@@ -20,6 +20,12 @@ final class Splice: ChannelDuplexHandler {
         other.partner = self
     }
 
+    /// From now on, neither channel's data or end reaches the other.
+    func separate() {
+        partner?.partner = nil
+        partner = nil
+    }
+
     func handlerAdded(context: ChannelHandlerContext) { self.context = context }
 
     func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }

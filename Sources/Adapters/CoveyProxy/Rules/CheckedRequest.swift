@@ -17,17 +17,18 @@ struct CheckedRequest {
 
     private(set) var head: HTTPRequestHead
     /// Nil if it has no `Host`.
-    let name: String?
+    private let authority: Authority?
     /// The path and the query.
     let target: String
     let secrets: SecretSubstitution
 
     /// - Parameter verifiedName: The name that the guest has asked for and the server has proved; nil without TLS.
-    init(_ request: HTTPRequestHead, on route: Route, verifiedName: String?) throws(Refusal) {
+    init(_ request: HTTPRequestHead, on outer: Route, verifiedName: String?) throws(Refusal) {
         head = request
         let hosts = request.headers["host"]
-        name = hosts.first.flatMap { Self.name(of: $0[...]) }
-        guard hosts.count == (name == nil ? 0 : 1), let target = Self.target(of: request, host: name),
+        authority = hosts.first.flatMap { Authority($0.utf8) }
+        let name = authority?.host
+        guard hosts.count == (name == nil ? 0 : 1), let target = Self.target(of: request, host: authority),
             head.headers.normalizeFraming(head.version)
         else {
             throw Refusal(status: .badRequest, reason: "the request is ambiguous", name: name)
@@ -37,9 +38,16 @@ struct CheckedRequest {
             throw Refusal(
                 status: .misdirectedRequest, reason: "Host is not the TLS server name \(verifiedName)", name: name)
         }
-        guard route.allows(method: request.method.rawValue, target: target, to: name, isTLS: verifiedName != nil) else {
-            throw Refusal(
-                status: .forbidden, reason: "no egress rule allows this \(request.method.rawValue) request", name: name)
+        func refusal(_ part: String) -> Refusal {
+            let reason = "no egress rule allows this \(request.method.rawValue) request, because of \(part)"
+            return Refusal(status: .forbidden, reason: reason, name: name)
+        }
+        guard outer.entrance != .forward || request.uri.hasPrefix("http://"), let route = Self.route(outer, authority)
+        else { throw refusal("its host") }
+        if let part = route.objection(
+            method: request.method.rawValue, target: target, to: name, isTLS: verifiedName != nil)
+        {
+            throw refusal(part)
         }
         if !route.allowsAll(to: name) { for header in Self.overrides { head.headers.remove(name: header) } }
         // The requests after such an upgrade could not be checked.
@@ -49,9 +57,11 @@ struct CheckedRequest {
         }
         // The response to TRACE is the request.
         var secrets = SecretSubstitution(route, server: request.method == .TRACE ? nil : verifiedName)
-        secrets.apply(to: &head.headers)
+        secrets.apply(to: &head.headers, target: target)
         self.secrets = secrets
     }
+
+    var name: String? { authority?.host }
 
     /// A server that ignores such a body reads it as a request, which could take in the next one with its secrets.
     var hasUnexpectedBody: Bool {
@@ -62,28 +72,29 @@ struct CheckedRequest {
 
     /// Whether a changed route would allow it too, with the same secrets.
     func isAllowed(on route: Route, isTLS: Bool) -> Bool {
-        route.allows(method: head.method.rawValue, target: target, to: name, isTLS: isTLS)
+        guard let route = Self.route(route, authority) else { return false }
+        return route.objection(method: head.method.rawValue, target: target, to: name, isTLS: isTLS) == nil
             && !secrets.isRevoked(on: route)
     }
 
-    private static func name(of authority: Substring) -> String? {
-        let bytes = authority.utf8
-        let isBracketed = bytes.first == UInt8(ascii: "[")
-        let host =
-            isBracketed
-            ? bytes.dropFirst().prefix { $0 != UInt8(ascii: "]") } : bytes.prefix { $0 != UInt8(ascii: ":") }
-        let port = bytes[host.endIndex...].dropFirst(isBracketed ? 2 : 1)
-        return port.allSatisfy { (48...57).contains($0) } ? hostName(host) : nil
+    /// Each request to the guests' HTTP proxy is for a server of its own.
+    private static func route(_ outer: Route, _ authority: Authority?) -> Route? {
+        outer.entrance == .forward ? authority.flatMap { outer.through(to: $0.host, port: $0.port ?? 80) } : outer
     }
 
     /// Nil for CONNECT, and for a URL that names another host.
-    private static func target(of request: HTTPRequestHead, host: String?) -> String? {
+    private static func target(of request: HTTPRequestHead, host: Authority?) -> String? {
         let uri = request.uri
         guard request.method != .CONNECT else { return nil }
         if uri.utf8.first == UInt8(ascii: "/") || uri == "*" { return uri }
         guard let host, let scheme = ["http://", "https://"].first(where: uri.hasPrefix) else { return nil }
-        let authority = uri.dropFirst(scheme.count).prefix { $0 != "/" }
-        return name(of: authority) == host ? "/" + uri[authority.endIndex...].dropFirst() : nil
+        let text = uri.dropFirst(scheme.count).prefix { $0 != "/" }
+        let usual: UInt16 = scheme == "http://" ? 80 : 443
+        guard let named = Authority(text.utf8), named.host == host.host, named.port ?? usual == host.port ?? usual
+        else {
+            return nil
+        }
+        return "/" + uri[text.endIndex...].dropFirst()
     }
 }
 

@@ -3,11 +3,22 @@ enum Greeting: Hashable, Sendable {
     /// More bytes are needed.
     case incomplete
     case http
-    /// With the server name in lower case, if there is one.
-    case tls(String?)
+    /// HTTP/2 without TLS.
+    case http2
+    case connect(Tunnel)
+    /// With the server name in lower case, if there is one, and the protocols of ALPN.
+    case tls(String?, protocols: [String] = [])
     case other
     /// TLS whose server name cannot be determined.
     case malformed
+
+    /// A `CONNECT` request without a body.
+    struct Tunnel: Hashable, Sendable {
+        let host: String
+        let port: UInt16
+        /// Of the request, in bytes.
+        let length: Int
+    }
 
     /// No more bytes than this are ``incomplete``.
     static let limit = 32 << 10
@@ -18,16 +29,40 @@ enum Greeting: Hashable, Sendable {
         if self == .incomplete, bytes.count >= Self.limit { self = isTLS ? .malformed : .http }
     }
 
+    var serverName: String? { if case .tls(let name, _) = self { name } else { nil } }
+
     /// It is as lenient as any server. The HTTP decoder then rejects what is not valid.
     private static func line(_ bytes: ArraySlice<UInt8>) -> Greeting {
         let text = bytes.drop { $0 == 10 || $0 == 13 }
         let method = text.prefix { (97...122).contains($0 | 32) || $0 == 45 || $0 == 95 }
         guard let next = text.dropFirst(method.count).first else { return .incomplete }
-        // The server is a proxy itself, which a rule has allowed.
-        guard next == 32 || next == 9, !method.elementsEqual("CONNECT".utf8) else { return .other }
+        guard next == 32 || next == 9 else { return .other }
         guard let end = text.firstIndex(where: { $0 == 10 || $0 == 0 }) else { return .incomplete }
         let version = text[..<end].split { $0 <= 32 }.last ?? []
-        return version.map { $0 | 32 }.starts(with: "http/1.".utf8) ? .http : .other
+        if text.starts(with: "PRI * HTTP/2.0\r\n".utf8) { return .http2 }
+        guard version.map({ $0 | 32 }).starts(with: "http/1.".utf8) else { return .other }
+        return method.elementsEqual("CONNECT".utf8) ? connect(bytes) : .http
+    }
+
+    /// It is strict, so that the HTTP proxy cannot read another request in these bytes.
+    private static func connect(_ bytes: ArraySlice<UInt8>) -> Greeting {
+        var lines: [ArraySlice<UInt8>] = []
+        var rest = bytes
+        while lines.last?.isEmpty != true {
+            guard let end = rest.firstIndex(where: { $0 == 10 || $0 == 13 }), rest[end] == 10 || end + 1 < rest.endIndex
+            else { return .incomplete }
+            guard rest[end...].starts(with: [13, 10]) else { return .other }
+            lines.append(rest[..<end])
+            rest = rest[(end + 2)...]
+        }
+        let words = lines[0].split(separator: 32, omittingEmptySubsequences: false)
+        let hasBody = lines.contains { line in
+            ["content-length", "transfer-encoding"].contains { line.lazy.map { $0 | 32 }.starts(with: $0.utf8) }
+        }
+        guard words.count == 3, !hasBody, let authority = Authority(words[1]), let port = authority.port else {
+            return .other
+        }
+        return .connect(Tunnel(host: authority.host, port: port, length: bytes.count - rest.count))
     }
 
     /// A ClientHello may span several records. Source: RFC 8446, sections 4 and 5.1.
@@ -51,8 +86,13 @@ enum Greeting: Hashable, Sendable {
         if rest.isEmpty { return .tls(nil) }
         guard var extensions = rest.takeVector(2), rest.isEmpty else { return .malformed }
         var name: String?
+        var protocols: [String] = []
         while !extensions.isEmpty {
             guard let type = extensions.take(2), var data = extensions.takeVector(2) else { return .malformed }
+            // Source: RFC 7301, section 3.1.
+            if type == [0, 16], var list = data.takeVector(2) {
+                while let entry = list.takeVector(1) { protocols.append(String(decoding: entry, as: UTF8.self)) }
+            }
             guard type == [0, 0] else { continue }
             // Exactly one name. Source: RFC 6066, section 3.
             guard name == nil, var list = data.takeVector(2), list.take(1) == [0], let host = list.takeVector(2),
@@ -60,7 +100,25 @@ enum Greeting: Hashable, Sendable {
             else { return .malformed }
             name = valid
         }
-        return .tls(name)
+        return .tls(name, protocols: protocols)
+    }
+}
+
+/// `HOST[:PORT]` in a request.
+struct Authority: Equatable {
+    let host: String
+    let port: UInt16?
+
+    init?(_ bytes: some BidirectionalCollection<UInt8>) {
+        let isBracketed = bytes.first == UInt8(ascii: "[")
+        let name =
+            isBracketed
+            ? bytes.dropFirst().prefix { $0 != UInt8(ascii: "]") } : bytes.prefix { $0 != UInt8(ascii: ":") }
+        let digits = bytes[name.endIndex...].dropFirst(isBracketed ? 2 : 1)
+        port = UInt16(String(decoding: digits, as: UTF8.self))
+        guard digits.allSatisfy({ (48...57).contains($0) }), digits.isEmpty || port != nil, let host = hostName(name)
+        else { return nil }
+        self.host = host
     }
 }
 

@@ -25,13 +25,16 @@ struct SecretSubstitution {
         self.server = server
     }
 
+    static func unreplaced(_ reason: String) -> String { "a secret's placeholder was not replaced: \(reason)" }
+
     /// For the log.
     var detail: String? {
         let parts = sent.sorted().map { "sent secret \($0)" } + problems.sorted()
         return parts.isEmpty ? nil : parts.joined(separator: "; ")
     }
 
-    mutating func apply(to headers: inout HTTPHeaders) {
+    mutating func apply(to headers: inout HTTPHeaders, target: String) {
+        if target.offset(of: Secret.placeholderPrefix) != nil { problems.insert(Self.unreplaced("it is in the URL")) }
         headers = HTTPHeaders(headers.map { ($0, rewritten($0, $1)) })
         for rule in route.machine.headers where covers(rule.host) {
             let secrets = route.machine.secrets.filter {
@@ -69,7 +72,7 @@ struct SecretSubstitution {
             {
                 return substituted(value)
             }
-            problems.insert("a secret's placeholder was not replaced: its header is not for credentials")
+            problems.insert(Self.unreplaced("its header is not for credentials"))
             return value
         }
         // git and `curl --user` send a token as the password of Basic authentication.
@@ -93,7 +96,9 @@ struct SecretSubstitution {
             noteSent(name)
         }
         if result.offset(of: Secret.placeholderPrefix) != nil {
-            problems.insert("a secret's placeholder was not replaced")
+            let reason =
+                server == nil ? "plain HTTP and TRACE get no secret" : "the VM has no such secret for this host"
+            problems.insert(Self.unreplaced(reason))
         }
         return result
     }

@@ -128,6 +128,9 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     @FalseWhenAbsent package var claimsAtStart = false
     /// Whether each fork gets its own copy of the writable volumes.
     @FalseWhenAbsent package var forksVolumes = false
+    /// Whether the egress proxy shows it certificates of its tenant's CA. A VM of an earlier release, and its copies,
+    /// keep the store's CA, which their processes may have loaded.
+    @FalseWhenAbsent package var hasTenantCA = false
     /// Data of the tool that created it, with no effect on the VM.
     package var annotations: [String: String]?
     /// Ports that it claims at its next start, and that are not in ``ports`` until then.

@@ -24,4 +24,14 @@ extension EgressRule {
 extension EgressPolicy {
     /// Empty unless it is an allow-list.
     package var rules: [EgressRule] { if case .only(let rules) = self { rules } else { [] } }
+
+    /// Whether every port of an address may be reached without a rule.
+    package func isOpen(to address: IPAddress) -> Bool {
+        switch self {
+        case .open: true
+        case .closed, .only: false
+        case .except(let denied, let allowed):
+            allowed.contains { $0.contains(address) } || !denied.contains { $0.contains(address) }
+        }
+    }
 }

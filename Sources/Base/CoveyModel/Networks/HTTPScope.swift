@@ -13,8 +13,25 @@ package struct HTTPScope: Hashable, Sendable {
         guard methods.isEmpty || methods.contains(method) else { return false }
         if path.isEmpty { return true }
         let asked = Array(target.utf8.prefix { $0 != UInt8(ascii: "?") })
-        guard path.hasSuffix("*") else { return asked.elementsEqual(path.utf8) }
-        return asked.starts(with: path.utf8.dropLast()) && !Self.mayAscend(asked)
+        guard path.hasSuffix("*") else { return Self.decoded(asked) == Self.decoded(path.utf8) }
+        return Self.decoded(asked).starts(with: Self.decoded(path.utf8.dropLast())) && !Self.mayAscend(asked)
+    }
+
+    /// Clients differ in what they escape: npm asks for `/@acme%2ftool`.
+    private static func decoded(_ path: some Collection<UInt8>) -> [UInt8] {
+        var rest = Array(path)[...]
+        var decoded: [UInt8] = []
+        while let byte = rest.popFirst() {
+            if byte == UInt8(ascii: "%"), rest.count >= 2, rest.prefix(2).allSatisfy({ $0 >= UInt8(ascii: "0") }),
+                let value = UInt8(String(decoding: rest.prefix(2), as: UTF8.self), radix: 16)
+            {
+                decoded.append(value)
+                rest = rest.dropFirst(2)
+            } else {
+                decoded.append(byte)
+            }
+        }
+        return decoded
     }
 
     /// Whether some server could find a `..` segment in a path, however often it decodes it.

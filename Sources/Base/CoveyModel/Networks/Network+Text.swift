@@ -1,9 +1,17 @@
 extension EgressPolicy: TextCoded {
-    /// Reads `open`, `closed`, or rules with commas between. Nil for anything else.
+    /// Reads `open`, `closed`, rules with commas between, or `open,!CIDR…[,CIDR…]`. Nil for anything else.
     package init?(_ text: String) {
         switch text {
         case "open": self = .open
         case "closed": self = .closed
+        case _ where text.hasPrefix("open,!"):
+            var denied: [AddressBlock] = []
+            var allowed: [AddressBlock] = []
+            for part in text.split(separator: ",", omittingEmptySubsequences: false).dropFirst() {
+                guard let block = AddressBlock(String(part.trimmingPrefix("!"))) else { return nil }
+                if part.hasPrefix("!") { denied.append(block) } else { allowed.append(block) }
+            }
+            self = .except(denied, allowed: allowed)
         case _:
             var rules: [EgressRule] = []
             for part in text.split(separator: ",", omittingEmptySubsequences: false) {
@@ -20,6 +28,8 @@ extension EgressPolicy: TextCoded {
         case .open: "open"
         case .closed: "closed"
         case .only(let rules): rules.isEmpty ? "closed" : rules.map(\.description).joined(separator: ",")
+        case .except(let denied, let allowed):
+            (["open"] + denied.map { "!\($0)" } + allowed.map(\.description)).joined(separator: ",")
         }
     }
 }

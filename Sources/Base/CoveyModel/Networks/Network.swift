@@ -82,6 +82,8 @@ package enum EgressPolicy: Hashable, Sendable {
     case closed
     /// These alone.
     case only([EgressRule])
+    /// All but some addresses. Those that are `allowed` are reached although a denied block contains them.
+    case except([AddressBlock], allowed: [AddressBlock])
 }
 
 /// A thing outside that may be reached.

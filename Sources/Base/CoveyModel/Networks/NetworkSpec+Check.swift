@@ -58,12 +58,12 @@ extension NetworkSpec {
 extension EgressPolicy {
     /// Throws ``ErrorCode/invalid`` for too many rules, and for `none`, which would be taken for a host name.
     package func check() throws(CoveyError) {
-        guard case .only(let rules) = self else { return }
         guard !rules.contains(EgressRule(target: .name("none"))) else {
             throw CoveyError(.invalid, "\"none\" is not an egress policy", remedy: "to allow no egress, use closed")
         }
-        guard rules.count > NetworkSpec.ruleLimit else { return }
-        throw CoveyError(
-            .invalid, "too many egress rules (\(rules.count))", remedy: "use at most \(NetworkSpec.ruleLimit)")
+        let count =
+            if case .except(let denied, let allowed) = self { denied.count + allowed.count } else { rules.count }
+        guard count > NetworkSpec.ruleLimit else { return }
+        throw CoveyError(.invalid, "too many egress rules (\(count))", remedy: "use at most \(NetworkSpec.ruleLimit)")
     }
 }

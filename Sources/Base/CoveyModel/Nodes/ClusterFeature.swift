@@ -35,6 +35,10 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case stackBackups = "stack-backups"
     /// Volumes that are mounted in part, or at several paths.
     case volumeViews = "volume-views"
+    /// A CA of the egress proxy for each tenant.
+    case tenantCAs = "tenant-cas"
+    /// Egress policies that deny some addresses and allow the others.
+    case egressExceptions = "egress-exceptions"
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

@@ -12,7 +12,8 @@ enum BootHook {
         do throws(LaunchFailure) {
             let launched = try launch(
                 GuestExecRequest(id: "boot", program: program),
-                ProgramDefaults(environment: defaults.environment, resetsOOMScore: defaults.resetsOOMScore))
+                ProgramDefaults(
+                    environment: defaults.environment, resetsOOMScore: defaults.resetsOOMScore, trust: defaults.trust))
             for case let descriptor? in [launched.output, launched.error, launched.pidfd] { close(descriptor) }
         } catch {
             agentLog("\(path): \(error.exit)")

@@ -23,6 +23,7 @@ package final class MachineInit: MachineDuties {
     /// Whether the host can take back nothing of its memory.
     private var sharesMemory = false
 
+    package private(set) var trust: GuestTrust?
     /// Serves programs; set before ``begin()``.
     package weak var server: AgentServer?
 
@@ -32,6 +33,7 @@ package final class MachineInit: MachineDuties {
         self.loop = loop
         guard let besideInit else { return }
         role = .besideInit
+        trust = GuestTrust(loop: loop)
         network = besideInit.network
         hostname = besideInit.hostname
         resolverOptions = besideInit.runtime?.resolver
@@ -103,8 +105,7 @@ package final class MachineInit: MachineDuties {
         attempt(MachineNetwork.loopback)
         resolverOptions = configuration.runtime?.resolver
         try change(configuration.network, hostname: configuration.hostname)
-        let trusted = configuration.secrets.certificates
-        TrustedCertificates.install(trusted.isEmpty ? configuration.certificates : trusted)
+        installTrust(configuration)
         if !hasInit { KernelParameters.setContainerDefaults() }
         try KernelParameters.set(configuration.runtime?.sysctls ?? [:])
         // The machine's purpose does not wait for it; an agent beside an init goes on with this loop.
@@ -123,6 +124,7 @@ package final class MachineInit: MachineDuties {
         case .imageInit(let path):
             var settled = configuration
             settled.files = []
+            settled.secrets.publicRoots = []
             try handOver(to: path, settled)
             return true
         }
@@ -133,8 +135,26 @@ package final class MachineInit: MachineDuties {
     }
 
     package func setSecrets(_ secrets: GuestSecrets) throws(CoveyError) {
-        TrustedCertificates.update(secrets.certificates)
+        trust?.offer(publicRoots: secrets.publicRoots)
+        trust?.update(secrets.certificates)
         try SecretFiles.install(secrets.files)
+    }
+
+    private func installTrust(_ configuration: GuestConfiguration) {
+        let secrets = configuration.secrets
+        trust = GuestTrust(loop: loop)
+        trust?.offer(publicRoots: secrets.publicRoots)
+        trust?.installLater(secrets.certificates.isEmpty ? configuration.certificates : secrets.certificates)
+        let environment = configuration.image.environment.merging(configuration.environment) { $1 }
+        let prepare: () -> Void = { [trust] in
+            _ = trust?.prepare(["PATH": defaultSearchPath].merging(environment) { $1 })
+        }
+        if configuration.runtime?.readOnlyRoot == true {
+            prepare()
+        } else if configuration.purpose == .idle {
+            // While the host tells its client that the VM is ready.
+            loop.post { [loop] in loop.after(.milliseconds(1), prepare) }
+        }
     }
 
     /// Sets name, interfaces and files. What cannot be set at all is an error, and leaves the files as they were.
@@ -242,13 +262,14 @@ package final class MachineInit: MachineDuties {
             if KernelArguments.own.endsByReset, InitNotification.speaks(path) {
                 attempt { () throws(SystemError) in try SystemdEnd().prepare() }
             }
+            let trusted = trust?.prepareInit() ?? []
             var ends: [Int32] = [-1, -1]
             try check("pipe2") { covey_pipe2(&ends, O_CLOEXEC) }
             let result = FileDescriptor(owning: ends[0])
             let told = FileDescriptor(owning: ends[1])
             let child = try check("fork") { covey_fork() }
             if child > 0 {
-                var environment = ["HOME=/", "TERM=linux", "PATH=\(defaultSearchPath)"]
+                var environment = ["HOME=/", "TERM=linux", "PATH=\(defaultSearchPath)"] + trusted
                 if notification != nil { environment.append("NOTIFY_SOCKET=\(InitNotification.path)") }
                 withStrings([path]) { arguments in
                     withStrings(environment) { environment in _ = covey_become(path, arguments, environment) }

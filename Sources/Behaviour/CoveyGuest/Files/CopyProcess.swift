@@ -20,6 +20,7 @@ enum CopyProcess {
         case .unpack(_, let options) where options.isPlainArchive: attempt(CompressedInput.install)
         case .pack("/.", let options) where options.staysOnFileSystem && geteuid() == 0:
             attempt(StagedMount.enterBareRoot)
+            if let trust = InstalledTrust(.current) { return CopyProgram.run(arguments, revise: trust.revision) }
         default: break
         }
         return CopyProgram.run(arguments)

@@ -13,7 +13,9 @@ extension Exec {
                 .exhausted, "the VM has reached its limit of \(ShellServer.most) ssh connections",
                 remedy: "close some of them, or share one between sessions (ControlMaster in ssh_config)")
         }
-        let environment = defaults.environment.merging(request.program.environment) { $1 }
+        var environment = defaults.environment.merging(request.program.environment) { $1 }
+        let searched = ["PATH": defaultSearchPath].merging(environment) { $1 }
+        environment.merge(defaults.trust?.prepare(searched) ?? [:]) { $1 }
         let server = ShellServer(id: request.id, shell: shell, environment: environment)
         var prepared = request
         prepared.program = try server.prepare()

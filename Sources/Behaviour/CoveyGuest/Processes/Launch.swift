@@ -21,6 +21,8 @@ struct ProgramDefaults {
     var oomKills: OOMWatch?
     /// Nil for a VM without shares.
     var watches: WatchService?
+    /// Nil for the agent's own helpers.
+    var trust: GuestTrust?
     /// ``environment`` without the secrets.
     var configuredEnvironment: [String: String] = [:]
 
@@ -37,11 +39,9 @@ struct ProgramDefaults {
 
 extension ProgramDefaults {
     /// What the machine's configuration says.
-    init(_ configuration: GuestConfiguration, resetsOOMScore: Bool) {
-        let trusted = configuration.certificates.isEmpty ? [:] : TrustedCertificates.environment
-        environment = trusted.merging(configuration.image.environment) { $1 }
-            .merging(configuration.environment) { $1 }
-        configuredEnvironment = environment
+    init(_ configuration: GuestConfiguration, trust: GuestTrust?, resetsOOMScore: Bool) {
+        self.trust = trust
+        configuredEnvironment = configuration.image.environment.merging(configuration.environment) { $1 }
         set(configuration.secrets)
         let runtime = configuration.runtime ?? RuntimeOptions()
         folder = runtime.workingDirectory ?? configuration.image.workingDirectory
@@ -59,8 +59,7 @@ extension ProgramDefaults {
     }
 
     mutating func set(_ secrets: GuestSecrets) {
-        let trusted = secrets.certificates.isEmpty ? [:] : TrustedCertificates.environment
-        environment = trusted.merging(configuredEnvironment) { $1 }.merging(secrets.variables) { $1 }
+        environment = configuredEnvironment.merging(secrets.variables) { $1 }
     }
 }
 
@@ -104,6 +103,7 @@ func launch(_ request: GuestExecRequest, _ defaults: ProgramDefaults) throws(Lau
     var environment = defaults.environment.merging(program.environment) { $1 }
     if environment["PATH"] == nil { environment["PATH"] = defaultSearchPath }
     if environment["HOME"] == nil { environment["HOME"] = identity.home }
+    environment.merge(defaults.trust?.prepare(environment, arguments: program.arguments) ?? [:]) { $1 }
     var directory =
         program.workingDirectory ?? defaults.folder ?? (request.isLogin && fileExists(identity.home) ? "~" : "/")
     if request.isLogin {

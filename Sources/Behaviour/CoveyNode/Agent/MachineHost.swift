@@ -172,6 +172,8 @@ package struct NodeSettings: Hashable, Sendable {
     package var certificates: [String] = []
     /// The HTTP proxy of machines' programs, as a URL; nil is none.
     package var proxy: String?
+    /// Whether VMs that may get a secret later trust the egress proxy from their boot.
+    package var installsCAAtBoot = true
     /// Additions to the kernel command line of every VM.
     package var kernelArguments: [String] = []
     /// How many boot templates are kept.

@@ -16,7 +16,7 @@ actor NetworkController {
     private let tenants: Tenants
     let machines: NodeMachines
     private let host: any NetworkHost
-    private let names: any NameService
+    let names: any NameService
     private let clusterPortWatch: ClusterPortWatch
     private let egress: ProxyController?
     let connections: ConnectionLogs

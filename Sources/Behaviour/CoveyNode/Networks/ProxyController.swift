@@ -4,7 +4,7 @@ internal import CoveySystem
 
 /// What the firewall diverts to the egress proxy.
 struct Diversion: Sendable {
-    var proxy: ProxyPorts?
+    var proxy: ProxyRouting?
     /// ``HostedInterface/proxiedPorts`` of each VM.
     var ports: [MachineID: [UInt16]] = [:]
     /// Why the proxy does not serve these VMs.
@@ -28,13 +28,16 @@ struct ProxyController: Sendable {
     func reconcile(_ state: NetworkState, after last: Diversion) async throws -> Diversion {
         var machines = try await machines(of: state)
         var diversion = Diversion(proxy: last.proxy)
+        var trust = ProxyTrust()
+        trust.roots = settings.certificates
+        trust.forwardProxy = settings.proxy.flatMap(ForwardProxy.init(url:))
         for (id, machine) in machines {
             let hasNames = machine.policies.values.contains {
                 $0.rules.contains { $0.isByName && $0.transport != .udp }
             }
             // On port 80, a secret's placeholder is only logged.
             if !machine.hosts.isEmpty {
-                diversion.ports[id] = Set(machine.hosts.map(\.port) + [80]).sorted()
+                diversion.ports[id] = Set(machine.hosts.map(\.port) + [80, trust.forwardProxy?.port ?? 80]).sorted()
             } else if hasNames {
                 diversion.ports[id] = []
             }
@@ -42,12 +45,15 @@ struct ProxyController: Sendable {
         // A VM that no longer needs the proxy may still have connections through it.
         let served = await proxy.machines()
         machines = machines.filter { diversion.ports[$0.key] != nil || served.contains($0.key) }
-        let trusting = machines.filter(\.value.needsCA).mapValues { Set($0.hosts) }
-        var trust = ProxyTrust()
-        trust.roots = settings.certificates
-        trust.forwardProxy = settings.proxy.flatMap(Self.host)
-        if !trusting.isEmpty { trust.authority = try await secrets.cache.authority() }
-        secrets.setProxied(trusting)
+        var trusting: [MachineID: NodeSecrets.Proxied] = [:]
+        for interface in state.interfaces {
+            let id = interface.key.machine
+            guard let machine = machines[id], machine.needsCA else { continue }
+            let authority = try await secrets.authorities.authority(of: interface.hasTenantCA ? interface.tenant : nil)
+            machines[id]?.authority = authority
+            trusting[id] = authority.map { NodeSecrets.Proxied(certificate: $0.certificate, hosts: Set(machine.hosts)) }
+        }
+        secrets.setProxied(trusting, of: Set(state.interfaces.map(\.tenant)))
         do { diversion.proxy = try await proxy.apply(machines, trust: trust) } catch {
             diversion.problem = CoveyError.wrapping(error)
         }
@@ -74,11 +80,5 @@ struct ProxyController: Sendable {
             machines[interface.key.machine] = machine
         }
         return machines
-    }
-
-    /// Of a URL such as `http://USER@HOST:PORT/`.
-    private static func host(of url: String) -> HostPattern? {
-        guard let authority = url.split(separator: "/").prefix(2).last?.split(separator: "@").last else { return nil }
-        return HostPattern(authority.contains(":") ? String(authority) : authority + ":80")
     }
 }

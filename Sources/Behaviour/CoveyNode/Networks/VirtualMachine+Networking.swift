@@ -43,6 +43,7 @@ extension VirtualMachine {
             interface.reachesHost = spec.runtime?.reachesHost == true
             interface.secrets = spec.secretNames
             interface.headers = spec.headerRules
+            interface.hasTenantCA = spec.hasTenantCA
             return interface
         }
     }

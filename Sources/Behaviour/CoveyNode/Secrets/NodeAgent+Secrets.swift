@@ -4,7 +4,7 @@ extension NodeAgent {
     /// Waits until a change of a VM's secrets is in effect. With nil, until the proxy has the current values.
     package func applySecrets(to machine: VirtualMachine?) async throws {
         guard let machine else {
-            try await secrets?.cache.refresh()
+            try await secrets?.refresh()
             return try await networks.reconcile()
         }
         try await waitForNetworking(of: "\(machine.metadata.id)", generation: machine.metadata.generation)

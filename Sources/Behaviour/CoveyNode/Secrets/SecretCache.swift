@@ -1,12 +1,9 @@
 internal import CoveyModel
-internal import CoveyNetwork
-internal import CoveyPKI
 internal import CoveyRepositories
 internal import CoveySystem
-internal import FoundationEssentials
 internal import Logging
 
-/// The secrets of this node's VMs and the proxy's CA, so that host networking can change during a store outage.
+/// The secrets of this node's VMs, so that host networking can change during a store outage.
 actor SecretCache {
     struct Key: Hashable, Sendable {
         let tenant: String
@@ -19,7 +16,6 @@ actor SecretCache {
     private let turns = Turns<Int>()
     /// Nil for one that is missing or cannot be decrypted.
     private var secrets: [Key: DecryptedSecret?] = [:]
-    private var cachedAuthority: ProxyTrust.Authority?
 
     init(_ vault: SecretVault, logger: Logger) {
         self.vault = vault
@@ -37,16 +33,7 @@ actor SecretCache {
     /// Reads again all that it has.
     func refresh() async throws { try await turns.run(0) { @Sendable in try await self.readAll() } }
 
-    /// Nil if it cannot be decrypted. The proxy then fails the connections that need it, and logs why.
-    func authority() async throws -> ProxyTrust.Authority? {
-        if cachedAuthority == nil { try await readAuthority() }
-        return cachedAuthority
-    }
-
-    private func readAll() async throws {
-        try await read(Set(secrets.keys))
-        if cachedAuthority != nil { try await readAuthority() }
-    }
+    private func readAll() async throws { try await read(Set(secrets.keys)) }
 
     private func read(_ keys: Set<Key>) async throws {
         for key in keys {
@@ -59,21 +46,6 @@ actor SecretCache {
                 secrets.updateValue(nil, forKey: key)
             }
         }
-    }
-
-    private func readAuthority() async throws {
-        do {
-            let stored = try await vault.proxyCA(generate: Self.newAuthority)
-            cachedAuthority = try JSONDecoder().decode(ProxyTrust.Authority.self, from: Data(stored.text.utf8))
-        } catch let error as CoveyError where error.isLostSecret {
-            logger.error("cannot decrypt the egress proxy's CA", metadata: ["error": "\(error)"])
-        }
-    }
-
-    private static func newAuthority() throws -> SecretValue {
-        let pair = try CertificateAuthority(name: "Covey egress CA", now: Date()).keyPair()
-        let authority = ProxyTrust.Authority(certificate: pair.certificate, key: SecretValue(pair.key))
-        return SecretValue(String(decoding: try JSONEncoder().encode(authority), as: UTF8.self))
     }
 }
 

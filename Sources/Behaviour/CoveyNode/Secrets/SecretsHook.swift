@@ -23,7 +23,7 @@ final class SecretsHook: PrestartHook, GuestConfigurationHook, RunObserver, Reco
     func configure(_ configuration: inout GuestConfiguration, of machine: VirtualMachine, abilities: GuestAbilities)
         async throws
     {
-        sent = secrets.inputs(of: machine)
+        sent = secrets.inputs(of: machine, abilities)
         configuration.secrets = try await secrets.guestPart(of: machine, abilities)
     }
 
@@ -37,12 +37,13 @@ final class SecretsHook: PrestartHook, GuestConfigurationHook, RunObserver, Reco
         guard let run = vm.run, let session = run.sessionForSecrets, session.hello.abilities.contains(.secrets) else {
             return
         }
-        let inputs = secrets.inputs(of: machine)
+        let inputs = secrets.inputs(of: machine, session.hello.abilities)
         guard inputs != sent, !inputs.isEmpty || !(sent?.isEmpty ?? !session.hello.hasSecrets) else { return }
+        let isFirst = sent == nil
         sent = inputs
         update?.cancel()
         update = run.spawnRetrying("updating the guest's secrets", within: .seconds(10)) { [secrets] in
-            try await secrets.send(to: session, of: machine)
+            try await secrets.send(to: session, of: machine, isFirst: isFirst)
         }
     }
 }

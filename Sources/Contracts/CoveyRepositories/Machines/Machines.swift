@@ -46,6 +46,7 @@ package struct Machines: ResourceRepository {
     ) async throws -> (machine: VirtualMachine, operation: Operation) {
         var machine = try make(tenant, name, labels, spec, node, ttl)
         machine.status.trace = trace
+        if spec.origin == nil { machine.spec.hasTenantCA = try await Nodes(core: core).allHave(.tenantCAs) }
         // What names meant at the time of the first try does not make a repeat another request.
         var asked = requested ?? spec
         asked.imageID = nil

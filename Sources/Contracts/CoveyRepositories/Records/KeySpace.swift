@@ -202,7 +202,11 @@ enum KeySpace {
     /// All that is encrypted with a secret key, and the id of the current key.
     static let vault: StoreKey = "vault/"
     static let secretKey: StoreKey = "vault/key"
-    static let proxyCA: StoreKey = "vault/proxy-ca"
+    static let secretValues: StoreKey = "vault/value/"
+    static let tenantCAs: StoreKey = "vault/ca/"
+    /// Nil is the store's.
+    static func proxyCA(_ tenant: String?) -> StoreKey { tenant.map { "vault/ca/\($0)" } ?? "vault/proxy-ca" }
+    static func proxyCertificate(_ tenant: String) -> StoreKey { "vault/ca-certificate/\(tenant)" }
     static func secretValue(_ secret: Identifier<Secret>) -> StoreKey { "vault/value/\(secret)" }
 
     static func defaultKernel(_ tenant: String) -> StoreKey { "default/kernel/\(escaped(tenant))" }

@@ -1,9 +1,7 @@
 package import CoveyModel
 
-/// Encrypts and decrypts the values of secrets, and the CA of the egress proxy.
+/// Encrypts and decrypts the values of secrets, and the CAs of the egress proxy.
 package struct SecretVault: Sendable {
-    private static let caContext = "proxy CA"
-
     package let secrets: Secrets
     package let keys: any SecretKeyRing
     private var core: RepositoryCore { secrets.core }
@@ -21,6 +19,7 @@ package struct SecretVault: Sendable {
     ) async throws -> Secret {
         try Names.check(name, kind: "secret")
         try spec.check(value)
+        try await replaceLostKey()
         let metadata = Metadata(
             id: core.ids.next(Secret.self), name: name, tenant: "\(tenant)", labels: labels, createdAt: core.now())
         return try await write(value, "creating secret \(name)", in: tenant, requestID: requestID) { draft in
@@ -64,16 +63,32 @@ package struct SecretVault: Sendable {
         return DecryptedSecret(hosts: secret.spec.hosts, value: try await open(entry, context: secret.sealContext))
     }
 
-    /// The egress proxy's CA. The first caller's `generate` creates it.
-    package func proxyCA(generate: () throws -> SecretValue) async throws -> SecretValue {
+    /// The egress proxy's CA for a tenant, or for nil that of the store. The first caller's `generate` creates it.
+    package func proxyCA(
+        of tenant: String?, generate: () throws -> (certificate: String, withKey: SecretValue)
+    ) async throws -> SecretValue {
         try await core.settle("reading the egress proxy's CA") {
-            if let entry = try await core.store.get(KeySpace.proxyCA) {
-                return try await open(entry, context: Self.caContext)
+            if let entry = try await core.store.get(KeySpace.proxyCA(tenant)) {
+                return try await open(entry, context: Self.caContext(tenant))
             }
             var draft = Draft()
-            let value = try generate()
-            draft.create(KeySpace.proxyCA, try await seal(value, context: Self.caContext, &draft))
-            return try await core.store.transact(draft.transaction).succeeded ? value : nil
+            let new = try generate()
+            draft.create(KeySpace.proxyCA(tenant), try await seal(new.withKey, context: Self.caContext(tenant), &draft))
+            if let tenant { draft.put(KeySpace.proxyCertificate(tenant), Array(new.certificate.utf8)) }
+            return try await core.store.transact(draft.transaction).succeeded ? new.withKey : nil
+        }
+    }
+
+    /// The certificate of a tenant's CA, which needs no key. Nil if there is none yet.
+    package func proxyCertificate(of tenant: String) async throws -> String? {
+        try await core.store.get(KeySpace.proxyCertificate(tenant))?.text
+    }
+
+    /// Replaces a key that is missing, unless a secret depends on it. Users without secrets need not keep the key.
+    package func replaceLostKey() async throws {
+        guard let current = try await core.store.get(KeySpace.secretKey) else { return }
+        do { _ = try await keys.key(current.text) } catch let error as CoveyError where error.code == .corrupt {
+            if try await core.store.list(KeySpace.secretValues).entries.isEmpty { _ = try await rotate() }
         }
     }
 
@@ -91,9 +106,13 @@ package struct SecretVault: Sendable {
             }
             if !isDone { unreadable.append("\(metadata.tenant)/\(metadata.name)") }
         }
-        if try await !reseal({ try await core.store.get(KeySpace.proxyCA).map { ($0, Self.caContext) } }) {
-            // Unlike a value, the CA can be generated again.
-            _ = try await core.store.transact(Transaction(success: [.delete(KeySpace.proxyCA)]))
+        let tenants: [String?] = try await core.store.list(KeySpace.tenantCAs).entries.map { KeySpace.last($0.key) }
+        for tenant in tenants + [nil] {
+            let place = KeySpace.proxyCA(tenant)
+            if try await reseal({ try await core.store.get(place).map { ($0, Self.caContext(tenant)) } }) { continue }
+            // Unlike a value, a CA can be generated again.
+            let keys = [place, tenant.map(KeySpace.proxyCertificate)].compactMap(\.self)
+            _ = try await core.store.transact(Transaction(success: keys.map { .delete($0) }))
         }
         return KeyRotation(key: key.id, unreadable: unreadable)
     }
@@ -135,6 +154,9 @@ package struct SecretVault: Sendable {
             return result.succeeded ? secret.at(result.revision) : nil
         }
     }
+
+    /// Part of the stored format. No secret has such a context, since a tenant's name has no colon.
+    private static func caContext(_ tenant: String?) -> String { tenant.map { "proxy: CA of \($0)" } ?? "proxy CA" }
 
     /// Returns false if the value cannot be decrypted.
     private func reseal(_ read: () async throws -> (entry: StoreEntry, context: String)?) async throws -> Bool {

@@ -131,9 +131,11 @@ package struct Tenants: Sendable {
             }
             let stacks = Stacks(core: core)
             for record in try await stacks.list(tenant).items { try await stacks.table.remove(record.metadata.id) }
-            let removal = Transaction(
-                compares: prefixes.map { .prefixEmpty($0) },
-                success: [.delete(KeySpace.tenant("\(tenant)")), .delete(KeySpace.usage("\(tenant)"))])
+            let name = "\(tenant)"
+            let keys = [
+                KeySpace.tenant(name), KeySpace.usage(name), KeySpace.proxyCA(name), KeySpace.proxyCertificate(name),
+            ]
+            let removal = Transaction(compares: prefixes.map { .prefixEmpty($0) }, success: keys.map { .delete($0) })
             return try await core.store.transact(removal).succeeded ? () : nil
         }
     }

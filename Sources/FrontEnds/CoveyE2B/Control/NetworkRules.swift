@@ -18,11 +18,20 @@ enum NetworkRules {
         if !allowsInternet || denied.contains(everything) {
             return allowed.contains(everything) ? .open : rules.isEmpty ? .closed : .only(rules)
         }
-        guard denied.isEmpty else {
-            throw CoveyError.refusing(
-                "denyOut without \(everything)", "deny \(everything), and list what is needed in allowOut")
+        if denied.isEmpty { return nil }
+        return .except(
+            try blocks(
+                denied, "denyOut", remedy: "deny \(everything), and list the domains that are needed in allowOut"),
+            allowed: try blocks(allowed, "allowOut", remedy: "add \(everything) to denyOut, or leave it out"))
+    }
+
+    private static func blocks(_ texts: [String], _ field: String, remedy: String) throws -> [AddressBlock] {
+        try texts.map { text in
+            guard let block = AddressBlock(text) else {
+                throw CoveyError(.invalid, "\"\(text)\" in \(field) is not an address or a CIDR block", remedy: remedy)
+            }
+            return block
         }
-        return nil
     }
 
     static func headers(_ network: Fields) throws -> [HeaderRule] {
@@ -62,6 +71,8 @@ enum NetworkRules {
         case nil, .open: [:]
         case .closed: .fields(["denyOut": [everything]])
         case .only(let rules): .fields(["denyOut": [everything], "allowOut": rules.map { "\($0)" }])
+        case .except(let denied, let allowed):
+            .fields(["denyOut": denied.map(\.description), "allowOut": allowed.map(\.description)])
         }
     }
 }

@@ -35,8 +35,9 @@ extension ServiceContext {
         try await grantSecrets(of: added, in: tenant, dryRun: dryRun)
     }
 
-    /// An older node could not read a record with a rule for HTTP requests.
+    /// An older node could not read a record with a rule for HTTP requests, or with denied addresses.
     func checkSupported(_ policy: EgressPolicy?) async throws {
+        if case .except = policy { try await repositories.nodes.require(.egressExceptions) }
         if policy?.rules.contains(where: { $0.http != nil }) == true { try await repositories.nodes.require(.secrets) }
     }
 

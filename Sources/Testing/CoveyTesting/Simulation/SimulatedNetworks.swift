@@ -75,6 +75,8 @@ package final class SimulatedNetworks: NetworkHost, NameService {
             $0.names.interfaces = ($0.names.interfaces.filter { !old.contains($0) } + new).sorted { $0.key < $1.key }
         }
     }
+    package func repeatAnswers(of source: MachineID, to machine: MachineID) {}
+
     package func problems() async -> [String] { [] }
     package func run() async throws { try await NoNames().run() }
 }

@@ -1,5 +1,6 @@
 internal import CoveyGuestProtocol
 internal import CoveyModel
+internal import CoveyNetwork
 internal import CoveyRepositories
 internal import CoveySystem
 
@@ -86,9 +87,11 @@ struct GuestSetup {
 
     private func thaw(_ session: any GuestSession, _ run: ActiveRun, _ machine: VirtualMachine) async throws {
         // A copy may have other secrets than its source, and values may have changed since the memory was saved.
-        if let secrets, session.hello.hasSecrets || !secrets.inputs(of: machine).isEmpty {
-            try await secrets.send(to: session, of: machine)
+        if let secrets, session.hello.hasSecrets || !secrets.inputs(of: machine, session.hello.abilities).isEmpty {
+            try await secrets.send(to: session, of: machine, isFirst: true)
         }
+        let source = machine.mayHaveForeignIdentity ? machine.spec.origin?.machine : nil
+        await networks.names.repeatAnswers(of: source ?? vm.id, to: vm.id)
         var request = GuestGoingOn(clock: vm.clock.now(), seed: vm.node.makeSeed())
         request.sharesMemory = try await run.sharesMemory()
         request.copy = try await copy(of: machine, session)
