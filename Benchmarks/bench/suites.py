@@ -10,7 +10,7 @@ from .backups import backups
 from .cluster import cluster_port, failover, forwarding, overlay, placements, scheduler
 from .density import interfaces, stopped_vms
 from .docker import build, docker_run, rebuild
-from .sandboxes import sandboxes
+from .sandboxes import sandbox_trust, sandboxes
 from .figures import alone, against
 from .forks import fork_memory, forks, snapshot_pause, starts
 from .hardware import hardware
@@ -165,6 +165,7 @@ SUITES = {
     "task-rate": (task_rate, False, True),
     "metrics": (metrics, False, True),
     "sandboxes": (sandboxes, False, False),
+    "sandbox-trust": (sandbox_trust, False, False),
     "hardware": (hardware, False, False),
     "docker-run": (docker_run, False, False),
     "build": (build, False, False),
