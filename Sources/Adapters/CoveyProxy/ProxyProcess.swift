@@ -93,7 +93,7 @@ package actor ProxyProcess: EgressProxy, ConnectionSource {
         guard !machines.isEmpty else { return nil }
         if current == nil { try await start(machines, trust) }
         guard var routing = current.map({ ProxyRouting($0.reply.ports) }) else { return nil }
-        routing.forwardPort = trust.forwardProxy?.port
+        routing.forwardPort = trust.httpProxy?.port
         for slot in Slot.all {
             guard let instance = instances[slot], instance.isOutdated else { continue }
             instances[slot]?.isRetired = true

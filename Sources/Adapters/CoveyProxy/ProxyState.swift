@@ -26,7 +26,7 @@ final class ProxyState: Sendable {
             let tls = try TLSContexts(roots: trust.roots)
             shared.withLock {
                 $0.tls = tls
-                $0.forwardProxy = trust.forwardProxy
+                $0.forwardProxy = trust.httpProxy
             }
         }
         let affected = shared.withLock { shared in

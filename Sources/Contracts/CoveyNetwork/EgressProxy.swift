@@ -102,7 +102,10 @@ package struct ProxyTrust: Hashable, Codable, Sendable {
 
     /// The CAs that servers are verified with, beside the host's.
     package var roots: [String] = []
-    package var forwardProxy: ForwardProxy?
+    package var httpProxy: ForwardProxy?
+    /// Release 0.3.0 sent these two. Its proxy keeps the values until it has drained.
+    private var authority: Authority?
+    private var forwardProxy: HostPattern?
 
     package init() {}
 }

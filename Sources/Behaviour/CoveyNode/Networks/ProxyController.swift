@@ -30,14 +30,14 @@ struct ProxyController: Sendable {
         var diversion = Diversion(proxy: last.proxy)
         var trust = ProxyTrust()
         trust.roots = settings.certificates
-        trust.forwardProxy = settings.proxy.flatMap(ForwardProxy.init(url:))
+        trust.httpProxy = settings.proxy.flatMap(ForwardProxy.init(url:))
         for (id, machine) in machines {
             let hasNames = machine.policies.values.contains {
                 $0.rules.contains { $0.isByName && $0.transport != .udp }
             }
             // On port 80, a secret's placeholder is only logged.
             if !machine.hosts.isEmpty {
-                diversion.ports[id] = Set(machine.hosts.map(\.port) + [80, trust.forwardProxy?.port ?? 80]).sorted()
+                diversion.ports[id] = Set(machine.hosts.map(\.port) + [80, trust.httpProxy?.port ?? 80]).sorted()
             } else if hasNames {
                 diversion.ports[id] = []
             }
