@@ -19,6 +19,7 @@ struct SpecFieldTests {
         spec.cpuLimit = CPULimit(millis: 500)
         spec.claimsAtStart = true
         spec.forksVolumes = true
+        spec.hasTenantCA = true
         spec.annotations = ["a": "b"]
         spec.placement = Placement()
         spec.placement?.onPartition = .stop
