@@ -128,8 +128,9 @@ enum SandboxClients {
         func runClients(_ network: TestNetwork, configuration: String, places: [String] = []) async throws {
             try await TestHost.with(configuration: configuration, in: network, start: false) { host in
                 // The node has to resolve the proxy's name too.
-                let hosts = #"echo 203.0.113.2 proxy.example >"$0" && mount --bind "$0" /etc/hosts && exec "$@""#
-                let wrapper = ["unshare", "--mount", "sh", "-c", hosts, "\(host.folder)/hosts"]
+                let hosts = "\(host.folder)/hosts"
+                try writeFileAtomically(hosts, Array("203.0.113.2 proxy.example\n".utf8), mode: 0o644)
+                let wrapper = ["unshare", "--mount", "sh", "-c", #"mount --bind "$0" /etc/hosts && exec "$@""#, hosts]
                 try await host.start(copying: root, under: proxy == nil ? [] : wrapper)
                 let environment =
                     variables + places + [
