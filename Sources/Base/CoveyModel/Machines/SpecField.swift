@@ -91,7 +91,7 @@ package struct SpecField: Sendable {
         SpecField("onHostShutdown", copy: .keeps, restore: .keeps, successor: .drops),
         SpecField("claimsAtStart", copy: .keeps, restore: .keeps, successor: .drops),
         SpecField("forksVolumes", copy: .keeps, restore: .keeps, successor: .drops),
-        SpecField("hasTenantCA", copy: .keeps, restore: .keeps, successor: .drops),
+        SpecField("hasTenantCA", copy: .keeps, restore: .drops, successor: .drops),
         SpecField("description", copy: .keeps, restore: .keeps, successor: .drops),
         SpecField("annotations", copy: .keeps, restore: .keeps, successor: .drops),
     ]
