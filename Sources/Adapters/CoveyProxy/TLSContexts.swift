@@ -28,7 +28,11 @@ final class TLSContexts: Sendable {
             .certificates(try roots.flatMap { try NIOSSLCertificate.fromPEMBytes(Array($0.utf8)) })
         ]
         configuration.applicationProtocols = ["http/1.1"]
-        http1 = try NIOSSLContext(configuration: configuration)
+        do { http1 = try NIOSSLContext(configuration: configuration) } catch {
+            // The host has no CAs.
+            configuration.trustRoots = .certificates([])
+            http1 = try NIOSSLContext(configuration: configuration)
+        }
         configuration.applicationProtocols = ["h2", "http/1.1"]
         both = try NIOSSLContext(configuration: configuration)
     }
