@@ -23,8 +23,8 @@ PACKAGES = "/usr/local/lib/python3.13/dist-packages"
 KEYTOOL = "keytool -importcert -noprompt -alias private -file /ca.pem"
 CERTIFY = """
 new="openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2"
-$new -subj /CN=private-ca -addext keyUsage=keyCertSign -keyout /work/ca.key -out /ca.pem
-$new -subj /CN=private -CA /ca.pem -CAkey /work/ca.key -keyout /work/private.key -out /work/private.pem \
+$new -subj /CN=private-ca -addext keyUsage=keyCertSign -keyout /site/ca.key -out /ca.pem
+$new -subj /CN=private -CA /ca.pem -CAkey /site/ca.key -keyout /site/private.key -out /site/private.pem \
     -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:private.example
 """
 OWN_SETTINGS = f"""
@@ -68,9 +68,9 @@ def start_servers():
 
 def setUpModule():
     subprocess.check_call(["cp", "-a", f"{os.environ['FIXTURES']}/tree", TREE])
-    (TREE / "work").mkdir()
+    (TREE / "site").mkdir()
     for part in ("key", "pem"):
-        shutil.copy(f"{os.environ['SITES']}/site.{part}", TREE / "work")
+        shutil.copy(f"{os.environ['SITES']}/site.{part}", TREE / "site")
     change(CERTIFY)
     start_servers()
     if PROXY:
@@ -168,8 +168,8 @@ class Proxy(Situation):
     def test_a_proxy_on_the_host(self):
         """The egress policy does not apply to it, and the network's host access does."""
         subprocess.check_call(["ip", "address", "add", "203.0.113.77/32", "dev", "lo"])
-        (TREE / "work/host.conf").write_text("Port 3128\nLogLevel Error\nUpstream http 203.0.113.2:3128\n")
-        relay = subprocess.Popen(within("tinyproxy -d -c /work/host.conf"))
+        (TREE / "site/host.conf").write_text("Port 3128\nLogLevel Error\nUpstream http 203.0.113.2:3128\n")
+        relay = subprocess.Popen(within("tinyproxy -d -c /site/host.conf"))
         self.addCleanup(relay.wait)
         self.addCleanup(relay.kill)
         self.boot("true", "https_proxy=http://203.0.113.77:3128")

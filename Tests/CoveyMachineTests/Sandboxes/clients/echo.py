@@ -16,7 +16,7 @@ def echo(messages, context):
 server = grpc.server(ThreadPoolExecutor())
 handlers = {"Echo": grpc.stream_stream_rpc_method_handler(echo)}
 server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("Site", handlers)])
-pairs = [[Path(f"/work/{name}.{part}").read_bytes() for part in ("key", "pem")] for name in ("site", "private")]
+pairs = [[Path(f"/site/{name}.{part}").read_bytes() for part in ("key", "pem")] for name in ("site", "private")]
 server.add_secure_port("[::]:9444", grpc.ssl_server_credentials(pairs))
 server.start()
 server.wait_for_termination(1800)
