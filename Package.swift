@@ -116,7 +116,7 @@ let contracts: [Target] = [
     module("CoveyStorage", ["CoveyModel", "CoveySystem"]),
     module("CoveyNetwork", ["CoveyModel"]),
     module("CoveyPKI", ["CoveyModel", crypto, x509, asn1]),
-    module("CoveyRPC", [grpcCore]),
+    module("CoveyRPC", ["CoveySystem", grpcCore]),
     module("CoveyTelemetry", ["CoveyModel", "CoveySystem", coreMetrics, tracing]),
 ]
 
@@ -168,7 +168,8 @@ let behaviour: [Target] = [
             "CoveyRepositories", "CoveyVMM", "CoveyStorage", "CoveyNetwork", "CoveyGuestProtocol", "CoveyArchive",
             "CoveyPKI", "CoveyTelemetry", "CoveyModel", "CoveySystem", crypto, logging,
         ]),
-    module("CoveyControl", ["CoveyScheduler", "CoveyRepositories", "CoveyTelemetry", "CoveyModel", logging]),
+    module(
+        "CoveyControl", ["CoveyScheduler", "CoveyRepositories", "CoveyTelemetry", "CoveyModel", "CoveySystem", logging]),
     module("CoveyDoctor", ["CoveyModel", "CoveySystem"]),
     module("CoveyGuard", ["CoveyGuardProtocol", "CoveyValues", "CoveySystem", "CCovey"]),
     module("CoveyGuest", ["CoveyGuestProtocol", "CoveyArchive", "CoveyModel", "CoveySystem", "CCovey"]),
@@ -266,12 +267,13 @@ let commit =
 
 let executables: [Target] = [
     .target(name: "CBuild", cSettings: [.define("COVEY_COMMIT", to: "\"\(commit)\"")]),
+    program("covey", ["CoveyCLI"], link: shipped),
     program(
-        "covey",
+        "covey-daemon",
         [
             "CoveyCluster", "CBuild", "CConsole", "CoveyCLI", "CoveyClient", "CoveyConfiguration", "CoveyDaemon",
             "CoveyDoctor", "CoveyModel", "CoveyProxy", "CoveyDocker", "CoveyE2B", "CoveyNode", "CoveyRegistry",
-            "CoveySystem", argumentParser, logging,
+            "CoveySystem", "CoveyVMM", logging,
         ], link: shipped),
     program("covey-guard", ["CoveyGuard"] + counters, link: staticExecutable + sendsCounters),
     program("covey-guest", ["CoveyGuest"] + counters, link: staticExecutable + sendsCounters),
@@ -309,7 +311,7 @@ let suites: [Target] = [
             subprocess,
         ]),
     tests("CoveyModelTests", ["CoveyModel", "CoveyTesting"]),
-    tests("CoveySystemTests", ["CoveySystem", "CoveyModel"]),
+    tests("CoveySystemTests", ["CoveySystem", "CoveyModel", "CCovey"]),
     tests("CoveyStacksTests", ["CoveyStacks", "CoveyModel"]),
     tests("CoveyResticTests", ["CoveyRestic", "CoveyStorage", "CoveyModel", "CoveySystem", "CoveyTesting"]),
     tests("CoveySharesTests", ["CoveyShares", "CoveyVMM", "CoveyModel", "CoveySystem"]),
@@ -403,7 +405,7 @@ let suites: [Target] = [
         "CoveyMachineTests",
         ["CoveyHistories", "CoveyTesting", "CoveyModel", "CoveySystem", "CoveyVMM", "CoveyGuardProtocol", subprocess]
             // The report reads the test bundle. Otherwise this would compile the tests again after every change.
-            + (measuresCoverage ? ["covey"] : []),
+            + (measuresCoverage ? ["covey", "covey-daemon"] : []),
         exclude: [
             "Backups", "Docker", "Firecracker", "Sandboxes", "Internet", "Images", "Manual/follow.py", "Packages",
             "Power", "Services",
@@ -422,11 +424,12 @@ let benchmarks: [Target] = [
         ], path: "Benchmarks/covey-bench", swiftSettings: common, linkerSettings: linking())
 ]
 
+let shippedPrograms = ["covey", "covey-daemon", "covey-guard", "covey-guest"]
 // Programs that tests run. They are no dependencies: a test that depends on a static program is linked statically too.
 let programsOfTests = [
     "CoveyArtifactsTests": ["covey-disk-check"],
     "CoveyGuardTests": ["covey-guard"],
-    "CoveyMachineTests": ["covey", "covey-guard", "covey-guest", "covey-disk-check", "covey-driver-check"],
+    "CoveyMachineTests": shippedPrograms + ["covey-disk-check", "covey-driver-check"],
 ]
 
 let layers: KeyValuePairs = [
@@ -466,7 +469,7 @@ let usesPackages =
     || targets.contains { target in
         target.dependencies.contains { if case .productItem = $0 { true } else { false } }
     }
-let programs = ["covey", "covey-guard", "covey-guest"].filter { name in targets.contains { $0.name == name } }
+let programs = shippedPrograms.filter { name in targets.contains { $0.name == name } }
 
 // The tested version of every package on GitHub, including those that only other packages use.
 let pins: KeyValuePairs<String, Version> = [

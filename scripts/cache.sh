@@ -73,7 +73,7 @@ copy_programs() {
 # The same for the tests and all that they run.
 copy_tests() {
     [ ! -e "$1/covey-guest" ] || "$checkout/scripts/strip-guest" "$PWD/$1"
-    copy_programs "$1" covey covey-{guard,guest,guest.stripped,disk-check,driver-check,bench} coveyPackageTests.xctest
+    copy_programs "$1" covey covey-{daemon,guard,guest,guest.stripped,disk-check,driver-check,bench} coveyPackageTests.xctest
 }
 
 # Links .build/NAME to a Python environment with the REQUIREMENTS.

@@ -220,7 +220,7 @@ build_programs() {
         scripts/build-release || fail "the build failed" "the lines above say why; the next run continues from there"
         return_build_products
     fi
-    for program in covey covey-guard covey-guest; do
+    for program in covey covey-daemon covey-guard covey-guest; do
         [ -x "$folder/$program" ] || fail "$folder/$program does not exist" "swift build, or unset COVEY_BUILD"
         strip -o "$target/$program" "$folder/$program"
     done

@@ -10,6 +10,7 @@ struct ServiceSteps {
         let size: Int
         let repositories: Repositories
         var controller: ServiceController
+        let indexing: Task<Void, any Error>
         var services: [ServiceID] = []
 
         /// Returns the seconds of the step that creates its replica.
@@ -38,6 +39,7 @@ struct ServiceSteps {
     func run() async throws -> [String: [Double]] {
         var result: [String: [Double]] = [:]
         var clusters = [try await open(size: 100), try await open(size: 1000)]
+        defer { for cluster in clusters { cluster.indexing.cancel() } }
         for _ in 0..<rounds {
             for (index, cluster) in clusters.enumerated() {
                 let taken = try await seconds {
@@ -58,8 +60,11 @@ struct ServiceSteps {
     private func open(size: Int) async throws -> Cluster {
         let repositories = try await PlacementRate.openCluster("\(place)/\(size)", nodes: Self.nodes)
         try await repositories.tenants.setQuota(of: .standard) { $0[.services] = 2000 }
-        let controller = ServiceController(repositories, node: NodeID(high: 0, low: 1), logger: Logger(label: "bench"))
-        var cluster = Cluster(size: size, repositories: repositories, controller: controller)
+        let node = NodeID(high: 0, low: 1)
+        let index = PlacementIndex(repositories, node: node)
+        let controller = ServiceController(repositories, node: node, index: index, logger: Logger(label: "bench"))
+        var cluster = Cluster(
+            size: size, repositories: repositories, controller: controller, indexing: Task { try await index.run() })
         for _ in 0..<size { _ = try await cluster.addService() }
         return cluster
     }

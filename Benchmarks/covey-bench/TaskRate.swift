@@ -35,10 +35,12 @@ struct TaskRate {
         }
         guard let last else { throw CoveyError(.invalid, "queue at least \(Self.measured) tasks") }
         let agent = try SimulatedNode.agent(folder, repositories, node, now)
-        let controller = TaskController(repositories, node: node, now: now, logger: Logger(label: "bench"))
+        let index = PlacementIndex(repositories, node: node)
+        let controller = TaskController(
+            repositories, node: node, index: index, now: now, logger: Logger(label: "bench"))
         let loops = [
             Task { try await hasAgent ? agent.run() : finishAtOnce(on: node, repositories) },
-            Task { try await controller.run() },
+            Task { try await index.run() }, Task { try await controller.run() },
         ]
         let taken = try await seconds {
             try await withDeadline(.seconds(300), "running the tasks") {

@@ -2,6 +2,7 @@ import ArgumentParser
 import CoveyAPI
 import CoveyClient
 import CoveyModel
+import CoveySystem
 import Testing
 
 @testable import CoveyCLI
@@ -133,7 +134,7 @@ import Testing
                     words[0])
                     ? words.prefix(nested.contains(Array(words.prefix(2))) ? 3 : 2).joined(separator: " ") : words[0]
             })
-        #expect(found == known)
+        #expect(found == known.union(["daemon"]))
     }
 
     @Test("run takes all options of a machine")
@@ -320,12 +321,29 @@ import Testing
         #expect(await CommandLineProgram.run(arguments: arguments) == 2)
     }
 
-    @Test("a verb of another target is found beside ours")
-    func extra() async {
-        struct Daemon: AsyncParsableCommand {
-            static let configuration = CommandConfiguration(commandName: "daemon")
-            func run() async throws { throw CoveyError(.conflict, "another one runs") }
+    @Test(
+        "a command for the daemon's host names the missing program",
+        arguments: [
+            "daemon", "system uninstall", "system restore file", "system move --to etcd",
+            "cluster set-address 10.0.0.1", "cluster restore file",
+        ])
+    func withoutDaemon(line: String) async {
+        let errors = Guarded("")
+        let code = await CommandLineProgram.run(arguments: line.split(separator: " ").map(String.init)) { _, text in
+            errors.use { $0 += text }
         }
-        #expect(await CommandLineProgram.run(arguments: ["daemon"], extra: [Daemon.self]) == 4)
+        #expect(code == ErrorCode.unsupported.exitCode)
+        #expect(errors.use { $0 }.contains("needs covey-daemon"))
+    }
+
+    @Test("every command for the daemon's host is found by its words")
+    func hostCommands() {
+        func paths(_ command: any ParsableCommand.Type) -> [[String]] {
+            let below = command.configuration.subcommands.flatMap(paths)
+            return (below + (command is any HostCommand.Type ? [[]] : [])).map { [command._commandName] + $0 }
+        }
+        let found = paths(RootCommand.self)
+        #expect(found.count == 8)
+        for path in found { #expect(path.contains(where: DaemonExecutable.words.contains), "\(path)") }
     }
 }

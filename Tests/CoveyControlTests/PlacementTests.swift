@@ -6,7 +6,7 @@ import Logging
 import Testing
 
 /// A store with nodes that send heartbeats and run nothing.
-private struct Fixture: Sendable {
+struct PlacementFixture: Sendable {
     static let now: @Sendable () -> Timestamp = { Timestamp(milliseconds: 1_000_000) }
     let store = MemoryStore()
     let repositories: Repositories
@@ -21,11 +21,12 @@ private struct Fixture: Sendable {
         }
     }
 
-    func controller(on node: Int = 1) -> PlacementController {
+    func controller(on node: Int = 1, index: PlacementIndex? = nil) -> PlacementController {
         let silent = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         // Its timer never fires, so that only a change in the store can cause a pass.
         return PlacementController(
-            repositories, node: nodeID(node), now: Self.now, clock: StoreClock(ManualClock()), logger: silent)
+            repositories, node: nodeID(node), index: index, now: Self.now, clock: StoreClock(ManualClock()),
+            logger: silent)
     }
 
     @discardableResult
@@ -63,7 +64,7 @@ private struct Fixture: Sendable {
 @Suite(.timeLimit(.minutes(10))) struct PlacementTests {
     @Test("binding hands a VM and its operation to one node, and no other node hears of them")
     func bind() async throws {
-        let fixture = try await Fixture(nodes: 2)
+        let fixture = try await PlacementFixture(nodes: 2)
         let (machine, operation) = try await fixture.create("web") {
             $0.placement = vm(0) { $0.nodeID = nodeID(2) }.placement
         }
@@ -86,7 +87,7 @@ private struct Fixture: Sendable {
 
     @Test("a queued VM whose volume is lost with its node does not stay queued")
     func lostVolume() async throws {
-        let fixture = try await Fixture(nodes: 2)
+        let fixture = try await PlacementFixture(nodes: 2)
         let repositories = fixture.repositories
         let volume = try await repositories.volumes.create(
             .standard, name: "data", spec: VolumeSpec(size: .mebibytes(1)), node: nodeID(2), requestID: "data"
@@ -100,7 +101,7 @@ private struct Fixture: Sendable {
 
     @Test("a tenant's VMs per node are limited, and a raised limit places the rest")
     func quota() async throws {
-        let fixture = try await Fixture(nodes: 2)
+        let fixture = try await PlacementFixture(nodes: 2)
         try await fixture.repositories.tenants.setQuota(of: .standard) { $0[.vmsPerNode] = 1 }
         for name in ["a", "b", "c"] { try await fixture.create(name) }
         for _ in 0..<2 { try await fixture.controller().pass() }
@@ -115,7 +116,7 @@ private struct Fixture: Sendable {
 
     @Test("200 concurrent creates, three controllers that all believe they lead, and forks never exceed capacity")
     func race() async throws {
-        let fixture = try await Fixture(nodes: 3, cpus: 20)
+        let fixture = try await PlacementFixture(nodes: 3, cpus: 20)
         try await fixture.running(controllers: 3) {
             try await withThrowingDiscardingTaskGroup { group in
                 for number in 0..<200 {
@@ -140,7 +141,7 @@ private struct Fixture: Sendable {
 
     @Test("a VM that is created as capacity is freed never stays pending")
     func unblocked() async throws {
-        let fixture = try await Fixture(nodes: 1, cpus: 1)
+        let fixture = try await PlacementFixture(nodes: 1, cpus: 1)
         try await fixture.running {
             var holder = try await fixture.create("vm-0", on: nodeID(1)).machine
             for number in 1...300 {
@@ -156,7 +157,7 @@ private struct Fixture: Sendable {
 
     @Test("a VM that fits nowhere says why, and is placed when a node changes")
     func pending() async throws {
-        let fixture = try await Fixture(nodes: 2)
+        let fixture = try await PlacementFixture(nodes: 2)
         try await fixture.repositories.nodes.update(nodeID(1)) { $0.spec.cordoned = true }
         try await fixture.repositories.nodes.update(nodeID(2)) { $0.spec.taints = ["gpu"] }
         let machine = try await fixture.create("web").machine
@@ -173,7 +174,7 @@ private struct Fixture: Sendable {
 
     @Test("a VM without a node can be stopped, deleted and cancelled")
     func unbound() async throws {
-        let fixture = try await Fixture(nodes: 1)
+        let fixture = try await PlacementFixture(nodes: 1)
         let (machines, operations) = (fixture.repositories.machines, fixture.repositories.operations)
         try await fixture.repositories.nodes.update(nodeID(1)) { $0.spec.cordoned = true }
         let (stopped, deleted, cancelled) = (
@@ -192,12 +193,12 @@ private struct Fixture: Sendable {
             (stop.operation, OperationState.succeeded), (delete.operation, .succeeded), (deleted.operation, .cancelled),
             (cancelled.operation, .cancelled),
         ] { #expect(try await operations.get(try #require(operation).metadata.id).status.state == state) }
-        #expect(try await fixture.repositories.placements.operations() == [])
+        #expect(try await fixture.repositories.placements.readQueue().operations == [])
     }
 
     @Test("two VMs that publish one port get different nodes")
     func ports() async throws {
-        let fixture = try await Fixture(nodes: 2)
+        let fixture = try await PlacementFixture(nodes: 2)
         let port = try #require(PublishedPort("8080:80"))
         for name in ["a", "b", "c"] {
             try await fixture.create(name) {
@@ -213,7 +214,7 @@ private struct Fixture: Sendable {
     @Test(
         "a VM that a node never began goes elsewhere when the node falls silent, and that node can no longer start it")
     func silent() async throws {
-        let fixture = try await Fixture(nodes: 2)
+        let fixture = try await PlacementFixture(nodes: 2)
         let machines = fixture.repositories.machines
         let (new, begun) = (
             try await fixture.create("new", on: nodeID(2)), try await fixture.create("begun", on: nodeID(2))
@@ -232,7 +233,7 @@ private struct Fixture: Sendable {
 
     @Test("a node whose epoch was raised writes nothing until it registers again, and keeps its settings then")
     func epoch() async throws {
-        let fixture = try await Fixture(nodes: 1)
+        let fixture = try await PlacementFixture(nodes: 1)
         let (nodes, id) = (
             fixture.repositories.nodes, try await fixture.create("web", on: nodeID(1)).machine.metadata.id
         )

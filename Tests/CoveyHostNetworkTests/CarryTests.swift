@@ -48,6 +48,30 @@ import Testing
         }
     }
 
+    @Test("a tap of the wrong kind is replaced, unless a VMM has it open")
+    func multiQueue() async throws {
+        try await Host.with(sparePool: 2) { host in
+            let network = try host.makeNetwork(1)
+            var interface = try network.makeInterface(2)
+            func carry(isMultiQueue: Bool) async throws -> HostLink {
+                interface.isMultiQueue = isMultiQueue
+                interface.owner += 1
+                try await host.carry([network], [interface])
+                let own = try await host.links().filter { host.names.interface($0) == interface.key }
+                #expect(own.count == 1)
+                return try #require(own.first)
+            }
+            for isMultiQueue in [false, true, true, false, true] {
+                let tap = try await carry(isMultiQueue: isMultiQueue)
+                #expect(tap.isMultiQueue == isMultiQueue && tap.owner == interface.owner && tap.master != nil)
+            }
+            let tap = try await carry(isMultiQueue: true)
+            let queue = try await host.namespace.run { try TapDevice.open(tap.name, isMultiQueue: true).release() }
+            defer { close(queue) }
+            #expect(try await carry(isMultiQueue: false) == tap)
+        }
+    }
+
     /// What of the links does not depend on time.
     private func fixed(_ host: Host) async throws -> [String] {
         try await host.links().map { link in

@@ -23,13 +23,14 @@ import Testing
         return plan
     }
 
-    @Test("nft accepts each update, and the result is that of writing everything")
+    @Test("the kernel accepts each update, and the result is that of writing everything")
     func sameAsRewrite() async throws {
         try await Host.with { host in
             let network = try host.makeNetwork(1)
             let all = try (2...5).map { try network.makeInterface($0) }
             var reused = try network.makeInterface(9)
             (reused.address, reused.isIsolated) = (all[3].address, true)
+            reused.reachesHost = true
             let published = [
                 [try all[0].publishing("8080:80", "0.0.0.0:8081:80", "53:53/udp", "0.0.0.0:54:54/udp"), all[1]],
                 // One of the two ways to port 80 goes, and a host port moves to another VM.
@@ -40,8 +41,8 @@ import Testing
             let firewall = Firewall(host.names)
             try await host.namespace.run { try firewall.apply(steps[0], repairs: true) }
             for (old, new) in zip(steps, steps.dropFirst()) {
-                let script = try #require(FirewallUpdate.script(from: old, to: new))
-                _ = try await host.output("nft", ["-f", "-"], input: script)
+                let update = try #require(FirewallUpdate.steps(from: old, to: new))
+                try await host.namespace.run { try FirewallUpdate.apply(update, to: host.names.table) }
                 let updated = try await ruleset(host)
                 try await host.namespace.run { try firewall.apply(new, repairs: true) }
                 #expect(try await ruleset(host) == updated)
@@ -55,14 +56,14 @@ import Testing
             let network = try host.makeNetwork(1)
             let others = try (2...200).map { try network.makeInterface($0).publishing("\(8000 + Int($0)):80") }
             let new = try network.makeInterface(201).publishing("9000:80")
-            func update(_ old: [HostedInterface], _ new: [HostedInterface]) -> String? {
-                FirewallUpdate.script(from: plan(host, network, old), to: plan(host, network, new))
+            func update(_ old: [HostedInterface], _ new: [HostedInterface]) -> [FirewallUpdate]? {
+                FirewallUpdate.steps(from: plan(host, network, old), to: plan(host, network, new))
             }
-            let lines = [[], others].map { update($0, $0 + [new])?.count { $0 == "\n" } }
+            let lines = [[], others].map { update($0, $0 + [new])?.count }
             #expect(lines[0] != nil && lines[0] == lines[1])
             var (renamed, limited) = (new, new)
             (renamed.name, limited.sends) = ("other", TrafficLimit(bytesPerSecond: 1000))
-            #expect(update([new], [renamed]) == "" && update([new], [limited]) == nil)
+            #expect(update([new], [renamed]) == [] && update([new], [limited]) == nil)
             #expect(update([new], [new.with(egress: EgressPolicy("example.org:443"))]) == nil)
         }
     }

@@ -51,7 +51,7 @@ final class Machine: Sendable {
         let outer = try await host.namespace.run { try TapDevice.open(tap).release() }
         let inner = try await namespace.run {
             let tun = try openFile("/dev/net/tun", .readWrite)
-            try check("ioctl TUNSETIFF", "eth0") { covey_attach_tap(tun.raw, "eth0", 1) }
+            try check("ioctl TUNSETIFF", "eth0") { covey_attach_tap(tun.raw, "eth0", 1, 0) }
             try HostSetting("net/ipv6/conf/eth0/accept_dad").set("0")
             var netlink = try NetlinkSocket()
             try netlink.setUp("lo")

@@ -24,6 +24,35 @@ struct QEMUCommandLineTests {
             version: QEMUVersion("7.2.22"))
     }
 
+    @Test("an I/O thread and vhost-net need KVM, and each vCPU gets its queues")
+    func tuning() throws {
+        var plan = try Self.plan()
+        plan.interfaces = [InterfacePlan(tap: "t", mac: try #require(MACAddress("02:00:00:00:00:01")), mtu: 1500)]
+        func text(hasVhostNet: Bool = true) -> String {
+            var line = Self.line(plan)
+            line.numbers = DescriptorNumbers(plan, hasVhostNet: hasVhostNet)
+            return line.arguments.joined(separator: " ")
+        }
+        let plain = text()
+        plan.tuning.ioThread = true
+        plan.tuning.vhostNet = true
+        #expect(text() == plain)
+        plan.accelerator = .kvm
+        for part in ["-object iothread,id=io0", "covey-root,iothread=io0 ", "fd=21,vhost=on,vhostfd=22"] {
+            #expect(text().contains(part), "\(text())")
+        }
+        plan.tuning.multiQueue = true
+        for part in ["covey-root,iothread=io0,num-queues=2", "fds=21:22,vhost=on,vhostfds=23:24", "1500,mq=on"] {
+            #expect(text().contains(part), "\(text())")
+        }
+        #expect(text(hasVhostNet: false).contains("vhost=off"))
+        plan.interfaces = [.unplugged]
+        #expect(text().contains("fds=21:22,vhost=off"))
+        plan.cpus = 64
+        plan.interfaces = Array(repeating: .unplugged, count: 4)
+        #expect(DescriptorNumbers(plan).interfaces.map(\.count) == [4, 4, 4, 4])
+    }
+
     @Test(
         "no version gets an option that it deprecates",
         arguments: [

@@ -27,6 +27,30 @@ struct SQLiteFileTests {
         }
     }
 
+    @Test(
+        "memory answers as the file does, after commits of progress too, and so does a store too large for it",
+        arguments: [false, true])
+    func memory(isLarge: Bool) async throws {
+        try await withFolder { folder in
+            let first = try await SQLiteStore.open("\(folder)/store.db")
+            for step in 0..<200 {
+                let key: StoreKey = "t/\(step * 7 % 61)"
+                let value = [UInt8](repeating: UInt8(step), count: isLarge && step >= 140 ? 900_000 : step)
+                var transaction = Transaction(success: [step % 5 == 0 && step < 140 ? .delete(key) : .put(key, value)])
+                transaction.isProgress = step % 3 != 0
+                _ = try await first.transact(transaction)
+            }
+            let (entries, revision) = try await first.list("t/", pageSize: 7)
+            #expect(entries.count == 61)
+            try await first.put("u", "later")
+            #expect(try await first.range("t/", from: nil, limit: nil, at: revision).entries == entries)
+            try await first.close()
+            let second = try await SQLiteStore.open("\(folder)/store.db")
+            #expect(try await second.list("t/").entries == entries)
+            try await second.close()
+        }
+    }
+
     @Test("what was written is there after a reopen: values, revisions, history, leases and incarnation")
     func reopen() async throws {
         try await withFolder { folder in

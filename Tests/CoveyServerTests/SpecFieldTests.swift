@@ -20,6 +20,7 @@ struct SpecFieldTests {
         spec.claimsAtStart = true
         spec.forksVolumes = true
         spec.hasTenantCA = true
+        spec.awaitsAttach = true
         spec.annotations = ["a": "b"]
         spec.placement = Placement()
         spec.placement?.onPartition = .stop

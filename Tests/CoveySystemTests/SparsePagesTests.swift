@@ -1,3 +1,4 @@
+import CCovey
 import CoveySystem
 import Glibc
 import Testing
@@ -40,5 +41,21 @@ import Testing
         var copier = RangeCopier(to: target.raw, "pages", Cancellation())
         try copier.copyData(of: source.raw, upTo: 2 * Self.page, zeros: skips ? .skipped(block: Self.page) : .written)
         #expect(try SparseFile.checksum(of: target.raw, Cancellation()) == checksum([1, skips ? 9 : 0, 9]))
+    }
+
+    @Test("a copy of sealed memory has its data, and neither its holes nor its zeros")
+    func sealed() throws {
+        let source = FileDescriptor(owning: covey_guest_memory("pages", Int64(600 * Self.page)))
+        let pages: [(number: Int, byte: UInt8)] = [(1, 1), (2, 0)] + (200..<600).map { ($0, UInt8($0 % 250 + 1)) }
+        for (number, byte) in pages {
+            try writeAll(source.raw, [UInt8](repeating: byte, count: Self.page), at: number * Self.page, "")
+        }
+        #expect(covey_seal_memory(source.raw) == 0)
+        let target = try memoryFile(named: "copy", [])
+        var copier = RangeCopier(to: target.raw, "pages", Cancellation())
+        try copier.copyData(of: source.raw, upTo: 600 * Self.page, zeros: .skipped(block: Self.page))
+        #expect(try FileFacts(descriptor: target.raw).allocated == 401 * Self.page)
+        #expect(
+            try readBytes(target.raw, at: 0, count: 4 << 20, "") == readBytes(source.raw, at: 0, count: 4 << 20, ""))
     }
 }

@@ -114,7 +114,7 @@ struct Tool: Sendable {
             group.addTask { try await body() }
             group.addTask {
                 // The deadline itself: the tool's end cancels it.
-                try await Task.sleep(for: limit)
+                try await WorkClock().sleep(for: limit)
                 return nil
             }
             defer { group.cancelAll() }

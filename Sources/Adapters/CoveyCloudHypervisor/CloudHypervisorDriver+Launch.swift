@@ -96,7 +96,8 @@ extension CloudHypervisorDriver {
         let (name, wanted) = (plan.processName, request)
         undo.add { [self] in try await processes.remove(name) }
         do {
-            let process = try await withDeadline(deadlines.supervisor, "starting cloud-hypervisor") { [supervisor] in
+            let process = try await withWorkDeadline(deadlines.supervisor, "starting cloud-hypervisor") {
+                [supervisor] in
                 try await supervisor.spawn(wanted)
             }
             return (process, files.taps)

@@ -45,7 +45,7 @@ extension CloudHypervisorMachine: PluggingVMM {
             // One that was asked before, or has just gone.
             guard try await has(place) else { return }
         }
-        try await withDeadline(Self.unplugLimit, "waiting for the guest to release the disk in slot \(slot)") {
+        try await withWorkDeadline(Self.unplugLimit, "waiting for the guest to release the disk in slot \(slot)") {
             // Looked at and not listened for: a daemon that comes later has missed the event.
             while try await self.has(place) { try await Task.sleep(for: Self.pause) }
         }

@@ -76,7 +76,7 @@ struct EventPump: Sendable {
         while !Task.isCancelled {
             do { return try await api.shutDownVMM() } catch {}
             do {
-                return try await withDeadline(driver.deadlines.supervisor, "killing \(name)") { [driver] in
+                return try await withWorkDeadline(driver.deadlines.supervisor, "killing \(name)") { [driver] in
                     try await driver.supervisor.kill(name)
                 }
             } catch let error as CoveyError where error.code == .notFound { return } catch {}

@@ -163,7 +163,7 @@ extension FirecrackerDriver {
         let name = plan.processName
         undo.add { [self] in try await processes.remove(name) }
         do {
-            return try await withDeadline(deadlines.supervisor, "starting Firecracker") { [supervisor, request] in
+            return try await withWorkDeadline(deadlines.supervisor, "starting Firecracker") { [supervisor, request] in
                 try await supervisor.spawn(request)
             }
         } catch let error as CoveyError where error.code == .conflict {
@@ -202,7 +202,7 @@ extension FirecrackerDriver {
 
     /// Waits until Firecracker answers. Returns its version.
     private func ready(_ api: FirecrackerAPI, _ watch: ExitWatch) async throws -> String {
-        try await withDeadline(deadlines.ready, "connecting to Firecracker's API socket") { [deadlines] in
+        try await withWorkDeadline(deadlines.ready, "connecting to Firecracker's API socket") { [deadlines] in
             while true {
                 do {
                     return try await api.version(within: deadlines.request)

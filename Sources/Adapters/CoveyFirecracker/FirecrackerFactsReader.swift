@@ -92,7 +92,9 @@ package struct FirecrackerFactsReader: Sendable {
         let name = "probe-firecracker-\(String(UInt64.random(in: .min ... .max), radix: 16))"
         var answer: FirecrackerFacts.Program
         do {
-            let text = try await withDeadline(.seconds(20), "querying firecracker") { try await self.said(path, name) }
+            let text = try await withWorkDeadline(.seconds(20), "querying firecracker") {
+                try await self.said(path, name)
+            }
             answer = Self.program(text)
         } catch { answer = .broken(CoveyError.wrapping(error).message) }
         // The answer is what counts; a process that could not be ended shows in the supervisor's list.

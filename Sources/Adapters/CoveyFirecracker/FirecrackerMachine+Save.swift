@@ -72,7 +72,9 @@ extension FirecrackerMachine: TemplateVMM {
             let files = try await pool.run { [handle] in try SaveFiles(handle) }
             return try await UndoList.undoingOnFailure { undo in
                 undo.add { [pool] in try await pool.run { try files.clear() } }
-                let result = try await withDeadline(limit, "writing the VM's memory") { try await body(files, undo) }
+                let result = try await withWorkDeadline(limit, "writing the VM's memory") {
+                    try await body(files, undo)
+                }
                 try await pool.run { try files.clear() }
                 return result
             }

@@ -61,7 +61,7 @@ package actor GuardClient: ProcessSupervisor {
         let before = try await facts()
         let link = try await connected()
         do {
-            let response = try await withDeadline(patience, "replacing the guard") {
+            let response = try await withWorkDeadline(patience, "replacing the guard") {
                 try await link.call(.replace(path: path))
             }
             if case .failure(let error) = response { throw error }
@@ -81,7 +81,7 @@ package actor GuardClient: ProcessSupervisor {
     package func shutdownGuard() async throws {
         let link = try await connected()
         do {
-            let response = try await withDeadline(patience, "stopping the guard") { try await link.call(.shutdown) }
+            let response = try await withWorkDeadline(patience, "stopping the guard") { try await link.call(.shutdown) }
             if case .failure(let error) = response { throw error }
         } catch is LinkLost { return }
     }
@@ -169,7 +169,7 @@ package actor GuardClient: ProcessSupervisor {
                 let left = max(.milliseconds(1), deadline - .now)
                 let response =
                     isBounded
-                    ? try await withDeadline(left, "waiting for the guard's response", operation: body)
+                    ? try await withWorkDeadline(left, "waiting for the guard's response", operation: body)
                     : try await body()
                 if case .failure(let error) = response { throw error }
                 return response
@@ -193,7 +193,7 @@ package actor GuardClient: ProcessSupervisor {
             }
         connecting = task
         // The task is shared; a caller that is cancelled leaves it to the others.
-        return try await withDeadline(patience + .seconds(5), "connecting to the guard") { try await task.value }
+        return try await withWorkDeadline(patience + .seconds(5), "connecting to the guard") { try await task.value }
     }
 
     private func connect() async throws -> GuardLink {
@@ -222,7 +222,7 @@ package actor GuardClient: ProcessSupervisor {
         let fresh = GuardLink(socket, reactor: reactor)
         let serving = Task { await fresh.serve() }
         do {
-            let response = try await withDeadline(patience, "the handshake with the guard") {
+            let response = try await withWorkDeadline(patience, "the handshake with the guard") {
                 try await fresh.call(.hello(clientVersion: CoveyVersion.current))
             }
             guard case .hello(let facts) = response else { throw Self.surprise }

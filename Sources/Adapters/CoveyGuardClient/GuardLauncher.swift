@@ -54,7 +54,7 @@ package struct GuardLauncher: Sendable {
     package func startIfNeeded() async throws {
         if isListening { return }
         let stream = try await start()
-        let said = try await withDeadline(patience, "starting \(program)") {
+        let said = try await withWorkDeadline(patience, "starting \(program)") {
             var said: [UInt8] = []
             while said.count < 4096 {
                 let bytes = try await stream.read()

@@ -18,7 +18,7 @@ package struct UnixGuestConnector: GuestConnector {
     package func connect(to socket: String, deadline: Duration) async throws -> any GuestSession {
         let reactor = reactor
         let requestDeadline = requestDeadline
-        return try await withDeadline(deadline, "waiting for the guest's hello on \(socket)") {
+        return try await withWorkDeadline(deadline, "waiting for the guest's hello on \(socket)") {
             do {
                 if let vsock = HybridVsock(socket) {
                     return try await UnixGuestConnector.session(vsock, reactor, requestDeadline: requestDeadline)
@@ -84,7 +84,7 @@ package struct UnixGuestConnector: GuestConnector {
 
     /// Opens a session over a stream that is connected, and waits for the hello. Cancelling gives the stream up.
     package static func open(
-        _ stream: ByteStream, requestDeadline: Duration, clock: any Clock<Duration> = ContinuousClock()
+        _ stream: ByteStream, requestDeadline: Duration, clock: any Clock<Duration> = WorkClock()
     ) async throws -> any GuestSession {
         let core = SessionCore(stream: stream, requestDeadline: requestDeadline, clock: clock)
         core.start()

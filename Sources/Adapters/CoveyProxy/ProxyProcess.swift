@@ -168,7 +168,7 @@ package actor ProxyProcess: EgressProxy, ConnectionSource {
             environment: ["SWIFT_BACKTRACE": "enable=no"], user: user,
             descriptors: descriptors, errorLog: slot.log(in: directory), isolatesNetwork: false,
             limits: ResourceLimits(memory: .mebibytes(2048), tasks: 512))
-        return try await withDeadline(Self.limit, "starting the egress proxy") { [supervisor] in
+        return try await withWorkDeadline(Self.limit, "starting the egress proxy") { [supervisor] in
             try await supervisor.spawn(request)
         }
     }
@@ -176,7 +176,7 @@ package actor ProxyProcess: EgressProxy, ConnectionSource {
     private func stop(_ slot: Slot) async throws {
         instances[slot] = nil
         let hadLooked = exchange(&hasLooked, with: false)
-        try await withDeadline(Self.limit, "stopping the egress proxy") { [supervisor] in
+        try await withWorkDeadline(Self.limit, "stopping the egress proxy") { [supervisor] in
             guard try await supervisor.processes().contains(where: { $0.name == slot.name }) else { return }
             try await supervisor.kill(slot.name)
             _ = try await supervisor.waitForExit(slot.name)
@@ -198,7 +198,7 @@ package actor ProxyProcess: EgressProxy, ConnectionSource {
 
     private static func send(_ request: ProxyRequest, to socket: String, _ reactor: Reactor) async throws -> ProxyReply
     {
-        try await withDeadline(limit, "asking the egress proxy") {
+        try await withWorkDeadline(limit, "asking the egress proxy") {
             let stream = try await ByteStream.connect(to: socket, reactor: reactor)
             try await stream.send(request)
             return try await stream.receive(ProxyReply.self)

@@ -72,7 +72,7 @@ struct BlockJobs: Sendable {
             // One that has just ended refuses.
             _ = try? await client.execute("job-cancel", .object(["id": job["id"] ?? .null]))
         }
-        let ended = try await withDeadline(.seconds(60), "ending a disk copy") {
+        let ended = try await withWorkDeadline(.seconds(60), "ending a disk copy") {
             try await client.wait { () async throws -> [JSONValue]? in
                 let jobs = try await list()
                 return jobs.allSatisfy { $0["status"]?.text == "concluded" } ? jobs : nil

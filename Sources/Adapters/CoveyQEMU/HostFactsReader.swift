@@ -74,7 +74,7 @@ package struct HostFactsReader: Sendable {
         guard let path = QEMUBinary.find(binary) else { return .missing }
         let name = "probe-qemu-\(String(UInt64.random(in: .min ... .max), radix: 16))"
         do {
-            let answer = try await withDeadline(.seconds(30), "querying QEMU") { try await self.ask(path, name) }
+            let answer = try await withWorkDeadline(.seconds(30), "querying QEMU") { try await self.ask(path, name) }
             try await end(name)
             return .answers(answer)
         } catch {

@@ -34,9 +34,15 @@ struct LaunchFiles: Sendable {
             pass(file, number.file)
             if let barrier = number.barrier { pass(try WriteBarrier.makeFile(over: disk.path), barrier) }
         }
-        for (interface, number) in zip(plan.interfaces, numbers.interfaces) where interface != .unplugged {
-            pass(try openTap(interface.tap), number)
+        for (interface, queues) in zip(plan.interfaces, numbers.interfaces) {
+            if plan.isMultiQueue {
+                let opened = try Tap.open(queues: queues.count, of: interface)
+                descriptors += zip(opened, queues).map { PassedDescriptor($0, as: $1) }
+            } else if interface != .unplugged {
+                pass(try openTap(interface.tap), queues[0])
+            }
         }
+        for number in numbers.vhosts.joined() { pass(try openFile(DescriptorNumbers.vhostNet, .readWrite), number) }
         for (share, number) in zip(plan.shares, numbers.shares) {
             do throws(SystemError) {
                 pass(try connectUnix(share.socket), number)

@@ -68,9 +68,21 @@ extension QEMUCommandLine {
             }
             let kind = disk.slot.map { "virtio-blk-pci,bus=\(Self.port($0))" } ?? "virtio-blk-device"
             return arguments + [
-                "-device", "\(kind),id=\(Self.device(name)),drive=\(top),serial=\(escaped(disk.serial))",
+                "-device",
+                "\(kind),id=\(Self.device(name)),drive=\(top),serial=\(escaped(disk.serial))" + tuning(of: disk),
             ]
         }
+    }
+
+    /// Under emulation a virtio-mmio device has no eventfd, which the thread needs.
+    private var hasIOThread: Bool { plan.tuning.ioThread && plan.accelerator == .kvm }
+
+    var ioThread: [String] { hasIOThread ? ["-object", "iothread,id=io0"] : [] }
+
+    /// A disk in a slot must be the same device as one that is plugged in later, and has a queue for each vCPU anyway.
+    private func tuning(of disk: DiskPlan) -> String {
+        guard disk.slot == nil else { return "" }
+        return (hasIOThread ? ",iothread=io0" : "") + (plan.tuning.multiQueue ? ",num-queues=\(plan.cpus)" : "")
     }
 
     /// A file as a node. The host's page cache is used, and what the guest flushes is flushed to the disk.
@@ -124,15 +136,23 @@ extension QEMUCommandLine {
     /// The network interfaces, after the disks: these keep their places. The guest's driver learns the length of
     /// packets from the device.
     var interfaces: [String] {
-        zip(plan.interfaces, numbers.interfaces).enumerated().flatMap { index, pair in
-            let (interface, number) = pair
-            return [
-                "-netdev",
-                interface == .unplugged
-                    ? "hubport,id=net\(index),hubid=\(index)" : "tap,id=net\(index),fd=\(number),vhost=off",
-                "-device",
-                "virtio-net-device,netdev=net\(index),mac=\(interface.mac),host_mtu=\(interface.mtu)",
+        plan.interfaces.enumerated().flatMap { index, interface in
+            [
+                "-netdev", backend(of: interface, at: index), "-device",
+                "virtio-net-device,netdev=net\(index),mac=\(interface.mac),host_mtu=\(interface.mtu)"
+                    + (plan.isMultiQueue ? ",mq=on" : ""),
             ]
         }
+    }
+
+    /// A hub's port has one queue, and saved state must have as many as the VMM that loads it.
+    private func backend(of interface: InterfacePlan, at index: Int) -> String {
+        if interface == .unplugged, !plan.isMultiQueue { return "hubport,id=net\(index),hubid=\(index)" }
+        func option(_ name: String, _ descriptors: [Int32]) -> String {
+            "\(name)\(plan.isMultiQueue ? "s" : "")=" + descriptors.map { "\($0)" }.joined(separator: ":")
+        }
+        let vhosts = numbers.vhosts[index]
+        let vhost = vhosts.isEmpty ? "vhost=off" : "vhost=on,\(option("vhostfd", vhosts))"
+        return "tap,id=net\(index),\(option("fd", numbers.interfaces[index])),\(vhost)"
     }
 }

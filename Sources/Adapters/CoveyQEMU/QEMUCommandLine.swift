@@ -1,4 +1,5 @@
 internal import CoveyModel
+internal import CoveySystem
 internal import CoveyVMM
 
 /// The numbers under which a QEMU finds its files; a function of the plan, so that the command line is one too.
@@ -25,8 +26,8 @@ struct DescriptorNumbers: Hashable, Sendable {
     var guest: Int32
     /// The disks, in the plan's order.
     var disks: [Disk]
-    /// The interfaces' taps, in the plan's order.
-    var interfaces: [Int32]
+    /// The queues of each interface's tap, in the plan's order.
+    var interfaces: [[Int32]]
     /// The reading end of what goes to the guest's serial port.
     var consoleInput: Int32
     /// Its writing end, which QEMU holds so that the pipe never ends when nobody else writes.
@@ -35,12 +36,19 @@ struct DescriptorNumbers: Hashable, Sendable {
     var shares: [Int32]
     /// The second listening control socket, if other VMs may join.
     var sharing: Int32?
+    /// `/dev/vhost-net` for each of those queues; none without vhost-net.
+    var vhosts: [[Int32]]
 
     /// The guest memory's, in every VMM.
     static let memory: Int32 = 10
+    static let vhostNet = "/dev/vhost-net"
+    /// Of all interfaces together, because the guard passes a limited number of descriptors.
+    private static let mostQueues = 16
 
     /// The numbers for a plan, from 10 on.
-    init(_ plan: LaunchPlan) {
+    ///
+    /// - Parameter hasVhostNet: Whether the host has it. QEMU's own device has all of its features, so it can stand in.
+    init(_ plan: LaunchPlan, hasVhostNet: Bool = fileExists(DescriptorNumbers.vhostNet)) {
         memory = Self.memory
         (kernel, initramfs, console, control, guest) = (11, 12, 13, 14, 15)
         var next: Int32 = 16
@@ -55,9 +63,13 @@ struct DescriptorNumbers: Hashable, Sendable {
         }
         consoleInput = number()
         consoleKeeper = number()
-        interfaces = plan.interfaces.map { _ in number() }
+        let share = max(Self.mostQueues / max(plan.interfaces.count, 1), 2)
+        let queues = 0..<(plan.isMultiQueue ? min(plan.cpus, share) : 1)
+        interfaces = plan.interfaces.map { _ in queues.map { _ in number() } }
         shares = plan.shares.map { _ in number() }
         sharing = plan.acceptsMembers ? number() : nil
+        let usesVhost = plan.tuning.vhostNet && plan.accelerator == .kvm && hasVhostNet
+        vhosts = plan.interfaces.map { usesVhost && $0 != .unplugged ? queues.map { _ in number() } : [] }
     }
 }
 
@@ -91,7 +103,8 @@ struct QEMUCommandLine: Sendable {
 
     /// The program and its arguments.
     var arguments: [String] {
-        [binary] + identity + machine + memory + kernel + console + control + guestChannel + entropy + ports + disks
+        [binary] + identity + machine + memory + kernel + console + control + guestChannel + entropy + ports + ioThread
+            + disks
             + interfaces + shares + balloon + incoming + sharingControl
             + ["-trace", "enable=\(Recollection.traceEvent)", "-sandbox", Self.sandbox]
     }

@@ -119,7 +119,7 @@ extension QEMUDriver {
         let name = plan.processName
         undo.add { [self] in try await processes.remove(name) }
         do {
-            let process = try await withDeadline(deadlines.supervisor, "starting QEMU") { [supervisor, request] in
+            let process = try await withWorkDeadline(deadlines.supervisor, "starting QEMU") { [supervisor, request] in
                 try await supervisor.spawn(request)
             }
             return (process, stream, command, files.state)

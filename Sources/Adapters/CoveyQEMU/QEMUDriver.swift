@@ -66,7 +66,7 @@ package struct QEMUDriver: VMMDriver {
         }
         let stream: ByteStream
         do {
-            stream = try await withDeadline(deadlines.adopt, "connecting to QEMU") { [reactor] in
+            stream = try await withWorkDeadline(deadlines.adopt, "connecting to QEMU") { [reactor] in
                 try await ByteStream.connect(to: handle.controlSocket, reactor: reactor)
             }
         } catch let error as SystemError {

@@ -47,7 +47,7 @@ extension QEMUMachine: MigratingVMM {
 
     package func abortSending() async throws {
         try await client.execute("migrate_cancel")
-        try await withDeadline(.seconds(60), "ending a migration") { [client] in
+        try await withWorkDeadline(.seconds(60), "ending a migration") { [client] in
             try await client.wait { () async throws -> Void? in
                 let status = try await client.execute("query-migrate")["status"]?.text
                 return [nil, "none", "completed", "failed", "cancelled"].contains(status) ? () : nil
@@ -55,7 +55,7 @@ extension QEMUMachine: MigratingVMM {
         }
         try await mirrors.remove()
         // QEMU reports the end of a migration just before it leaves this state.
-        let state = try await withDeadline(.seconds(60), "ending a migration") { [self] in
+        let state = try await withWorkDeadline(.seconds(60), "ending a migration") { [self] in
             try await client.wait { try await status().flatMap { $0 == "finish-migrate" ? nil : $0 } }
         }
         if state == "postmigrate" { try await resume() }

@@ -56,7 +56,7 @@ extension QEMUMachine: PluggingVMM {
 
     /// Waits until the guest has turned off a device's port.
     func awaitRelease(of device: String, _ what: String) async throws {
-        try await withDeadline(Self.unplugLimit, "waiting for the guest to release \(what)") {
+        try await withWorkDeadline(Self.unplugLimit, "waiting for the guest to release \(what)") {
             let start = ContinuousClock.now
             var isAsked = false
             // Looked at and not listened for: a daemon that comes later has missed the event.
@@ -107,7 +107,7 @@ extension QEMUMachine: PluggingVMM {
     /// for a moment.
     private func close(_ slot: Int) async throws {
         let node = QEMUCommandLine.node(slot: slot)
-        try await withDeadline(.seconds(10), "removing the disk in slot \(slot)") {
+        try await withWorkDeadline(.seconds(10), "removing the disk in slot \(slot)") {
             for name in [node, "\(node)-file"] {
                 while try await self.hasNode(name) {
                     do {

@@ -20,7 +20,7 @@ extension QEMUMachine: TemplateVMM {
     private func write(
         to file: SharedDescriptor, devices own: SharedDescriptor?, within limit: Duration
     ) async throws -> GuestMemory {
-        try await withDeadline(limit, "writing the VM's memory") { [self] in
+        try await withWorkDeadline(limit, "writing the VM's memory") { [self] in
             let memory = try await guestMemory()
             let devices = try await stop()
             return try await pool.run { cancellation in
@@ -39,7 +39,7 @@ extension QEMUMachine: TemplateVMM {
         devices file: SharedDescriptor, within limit: Duration, calm: @escaping @Sendable () async throws -> Void
     ) async throws -> (memory: SharedDescriptor, isCopy: Bool) {
         let process = handle.process.pid
-        return try await withDeadline(limit, "sharing the VM's memory") { [self] in
+        return try await withWorkDeadline(limit, "sharing the VM's memory") { [self] in
             let memory = try await guestMemory()
             let copy = memory.isPrivate ? try await pool.run { try MemoryCopy(of: memory, process: process, $0) } : nil
             try await calm()
@@ -131,7 +131,7 @@ extension QMPClient {
     private func migrate(from uri: String, within limit: Duration) async throws {
         try await setCapabilities(["events"], to: true)
         try await execute("migrate-incoming", .object(["uri": .string(uri)]), within: limit)
-        try await withDeadline(limit, "loading the VM's memory into QEMU") { try await self.awaitMigration() }
+        try await withWorkDeadline(limit, "loading the VM's memory into QEMU") { try await self.awaitMigration() }
     }
 
     /// Waits until a migration has completed. It needs the capability `events`, and the caller has the deadline.

@@ -168,7 +168,7 @@ struct QEMUMemberDevices: MemberDevices {
 
     /// Removes a disk's nodes and descriptors. A node is refused until those above it, and its device, are gone.
     private func removeNodes(_ disk: String) async throws {
-        try await withDeadline(.seconds(30), "closing a disk") {
+        try await withWorkDeadline(.seconds(30), "closing a disk") {
             var left = try await nodes(of: disk)
             while !left.isEmpty {
                 for node in left {
@@ -214,7 +214,7 @@ struct QEMUMemberDevices: MemberDevices {
     /// QEMU refuses until the device that used it has been finalized.
     private func removeSocket(_ name: String) async throws {
         try await unlessRefused("closefd", .fields(["fdname": name]))
-        try await withDeadline(.seconds(30), "closing a socket") {
+        try await withWorkDeadline(.seconds(30), "closing a socket") {
             try await client.wait { () async throws -> Void? in
                 try await unlessRefused("chardev-remove", .fields(["id": name]))
                 return try await client.list("query-chardev").contains { $0["label"]?.text == name } ? nil : ()

@@ -87,7 +87,7 @@ final class QMPClient: Sendable {
 
     /// Waits for the greeting and takes up the command mode. Returns QEMU's version.
     func handshake(within limit: Duration) async throws -> String {
-        try await withDeadline(limit, "waiting for QEMU's QMP greeting") {
+        try await withWorkDeadline(limit, "waiting for QEMU's QMP greeting") {
             _ = try await self.answer(Self.greetingID, sending: nil)
         }
         _ = try await execute("qmp_capabilities", within: limit)
@@ -107,7 +107,7 @@ final class QMPClient: Sendable {
         }
         let line = try QMPProtocol.line(command, arguments, id: id)
         do {
-            return try await withDeadline(limit, "waiting for QEMU's response to \(command)") {
+            return try await withWorkDeadline(limit, "waiting for QEMU's response to \(command)") {
                 try await self.answer(id, sending: Line(bytes: line, descriptor: descriptor))
             }
         } catch let error as QMPFailure {

@@ -13,6 +13,7 @@ final class GroupCommit: Sendable {
     typealias Publish = @Sendable (_ context: WriteContext) -> Void
 
     private struct Job: Sendable {
+        var isProgress: Bool
         /// Does the work, and returns what tells the caller after the commit.
         var perform: @Sendable (inout WriteContext) throws -> @Sendable (CoveyError?) -> Void
         /// Tells the caller that nothing was done.
@@ -23,6 +24,8 @@ final class GroupCommit: Sendable {
         var waiting: [Job] = []
         var scheduled = false
         var closed = false
+        /// SQLite's `synchronous` is FULL, and not NORMAL.
+        var flushes = true
         var trouble: WriteTrouble?
     }
 
@@ -32,32 +35,40 @@ final class GroupCommit: Sendable {
     private let pool: DatabasePool
     private let path: String
     private let clock: StoreClock
+    private let current: SharedEntries
     private let publish: Publish
     private let state = Mutex(State())
 
-    init(_ pool: DatabasePool, path: String, clock: StoreClock, publish: @escaping Publish) {
+    init(_ pool: DatabasePool, path: String, clock: StoreClock, current: SharedEntries, publish: @escaping Publish) {
         self.pool = pool
         self.path = path
         self.clock = clock
+        self.current = current
         self.publish = publish
     }
 
-    /// Carries work out, and returns when it is durable.
+    /// Carries work out, and returns when it is durable; progress, when it is in the log.
     ///
     /// Errors: what the work throws; ``ErrorCode/exhausted``, ``ErrorCode/unavailable``,
     /// ``ErrorCode/outcomeUnknown`` from the commit.
-    func submit<T: Sendable>(_ work: @escaping @Sendable (inout WriteContext) throws -> T) async throws -> T {
+    func submit<T: Sendable>(isProgress: Bool = false, _ work: @escaping @Sendable (inout WriteContext) throws -> T)
+        async throws -> T
+    {
         // A commit that finds the disk full releases a part of the reserve, which another writer may take first.
         for _ in 0..<Self.retriesOnFullDisk {
-            do { return try await submitOnce(work) } catch let error as CoveyError where error.code == .exhausted {}
+            do { return try await submitOnce(isProgress, work) } catch let error as CoveyError
+                where error.code == .exhausted
+            {}
         }
-        return try await submitOnce(work)
+        return try await submitOnce(isProgress, work)
     }
 
-    private func submitOnce<T: Sendable>(_ work: @escaping @Sendable (inout WriteContext) throws -> T) async throws -> T
-    {
+    private func submitOnce<T: Sendable>(
+        _ isProgress: Bool, _ work: @escaping @Sendable (inout WriteContext) throws -> T
+    ) async throws -> T {
         try await withCheckedThrowingContinuation { (continuation: CheckedContinuation<T, any Error>) in
             let job = Job(
+                isProgress: isProgress,
                 perform: { context in
                     let result = try work(&context)
                     return { failure in
@@ -113,19 +124,28 @@ final class GroupCommit: Sendable {
         }
     }
 
+    /// The log is one sequence, so a flush also makes all earlier commits durable.
+    private func setFlushing(_ flushes: Bool, _ db: Database) throws {
+        guard state.withLock({ $0.flushes }) != flushes else { return }
+        try db.execute(sql: "PRAGMA synchronous = \(flushes ? "FULL" : "NORMAL")")
+        state.withLock { $0.flushes = flushes }
+    }
+
     private func carryOut(_ jobs: [Job], _ db: Database) {
         var done: [@Sendable (CoveyError?) -> Void] = []
         var next = 0
         var committing = false
         do {
-            try db.beginTransaction(.immediate)
-            var context = try WriteContext(db)
+            try current.loadIfNeeded(db)
+            try setFlushing(!jobs.allSatisfy(\.isProgress), db)
+            try db.cachedStatement(sql: "BEGIN IMMEDIATE").execute()
+            var context = try WriteContext(db, current: current)
             while next < jobs.count {
                 let before = context
-                try db.execute(sql: "SAVEPOINT job")
+                try db.cachedStatement(sql: "SAVEPOINT job").execute()
                 do {
                     let tell = try jobs[next].perform(&context)
-                    try db.execute(sql: "RELEASE job")
+                    try db.cachedStatement(sql: "RELEASE job").execute()
                     done.append(tell)
                 } catch let error where !(error is DatabaseError) {
                     // This one was refused; the others go on.
@@ -137,7 +157,8 @@ final class GroupCommit: Sendable {
             }
             try context.finish()
             committing = true
-            try db.commit()
+            try db.cachedStatement(sql: "COMMIT").execute()
+            current.apply(context.batches)
             note(nil)
             publish(context)
             for tell in done { tell(nil) }
@@ -150,6 +171,7 @@ final class GroupCommit: Sendable {
                     // SQLite has rolled back by itself; the next commit begins anew either way.
                 }
             }
+            if failure.code == .outcomeUnknown { current.invalidate() }
             DiskReserve(in: parentFolder(path)).makeRoom(for: .record)
             note(failure)
             for tell in done { tell(failure) }

@@ -4,7 +4,7 @@ internal import Dispatch
 internal import GRDB
 internal import Synchronization
 
-/// A store in one SQLite file: write-ahead log, every commit durable, concurrent writers in one commit.
+/// A store in one SQLite file: write-ahead log, concurrent writers in one commit, reads from memory.
 ///
 /// SQLite runs on queues of its own, never on the cooperative pool. A full or read-only disk fails the writes of that
 /// moment; the next one tries again.
@@ -15,6 +15,7 @@ package final class SQLiteStore: Store {
     private let clock: StoreClock
     private let commits: GroupCommit
     private let recent: SharedChanges
+    private let current: SharedEntries
     private let leases = Mutex(LeaseTable())
     private let grants = RevisionSignal(.zero)
 
@@ -56,12 +57,15 @@ package final class SQLiteStore: Store {
             return (newest, compacted, granted)
         }
         let recent = SharedChanges(newest: newest, compacted: compacted)
+        let current = SharedEntries()
+        try pool.read(current.loadIfNeeded)
+        self.current = current
         self.path = path
         self.clock = clock
         self.lock = lock
         self.pool = pool
         self.recent = recent
-        commits = GroupCommit(pool, path: path, clock: clock) { recent.publish($0) }
+        commits = GroupCommit(pool, path: path, clock: clock, current: current) { recent.publish($0) }
         leases.withLock { leases in
             for lease in granted { leases.add(lease, now: clock.elapsed()) }
         }
@@ -70,7 +74,7 @@ package final class SQLiteStore: Store {
     /// Finishes what was handed in, ends watches with ``ErrorCode/unavailable``, and frees the file.
     package func close() async throws {
         commits.close()
-        recent.signal.close(GroupCommit.closed)
+        recent.close()
         try await SQLiteStore.blocking { [pool] in
             // Waits for the commits that are under way.
             pool.writeWithoutTransaction { _ in }
@@ -84,14 +88,24 @@ package final class SQLiteStore: Store {
         commits.trouble.map { ($0.error, clock.elapsed() - $0.since) }
     }
 
-    package func currentRevision() async throws -> Revision { try await read { try $0.revisions().newest } }
+    package func currentRevision() async throws -> Revision {
+        if let revision = try inMemory({ $0.revision }) { return revision }
+        return try await read { try $0.revisions().newest }
+    }
 
-    package func get(_ key: StoreKey) async throws -> StoreEntry? { try await read { try $0.entry(key) } }
+    package func get(_ key: StoreKey) async throws -> StoreEntry? {
+        if let entry = try inMemory({ StoreEntry??.some($0[key]) }) { return entry }
+        return try await read { try $0.entry(key) }
+    }
 
     package func range(
         _ prefix: StoreKey, from: StoreKey?, limit: Int?, at revision: Revision?
     ) async throws -> RangePage {
         try checkLimit(limit)
+        let page = try inMemory {
+            revision ?? $0.revision == $0.revision ? $0.page(prefix, from: from, limit: limit) : nil
+        }
+        if let page { return page }
         return try await read { db in
             let (newest, compacted) = try db.revisions()
             let wanted = try checkReadable(revision, newest: newest, compacted: compacted)
@@ -102,12 +116,13 @@ package final class SQLiteStore: Store {
     package func transact(_ transaction: Transaction) async throws -> TransactionResult {
         try transaction.check()
         if transaction.isReadOnly {
+            if let result = try inMemory({ $0.result(of: transaction) }) { return result }
             return try await read { db in
                 var context = try WriteContext(db)
                 return try transaction.apply(to: &context, after: context.revision).result
             }
         }
-        return try await commits.submit { context in
+        return try await commits.submit(isProgress: transaction.isProgress) { context in
             let (result, events) = try transaction.apply(to: &context, after: context.revision)
             context.add(events)
             return result
@@ -126,8 +141,7 @@ package final class SQLiteStore: Store {
             switch step {
             case .answer(let answer): return answer
             case .wait(let wanted):
-                position = wanted
-                try await recent.signal.wait(for: wanted)
+                position = try await recent.wait(prefix, from: wanted)
             case .read:
                 let start = position
                 let (batches, newest, compacted) = try await read { db in
@@ -190,6 +204,12 @@ package final class SQLiteStore: Store {
                 throw error
             }
         }
+    }
+
+    private func inMemory<T: Sendable>(_ body: (CurrentEntries) -> T?) throws -> T? {
+        try Task.checkCancellation()
+        if commits.isClosed { throw GroupCommit.closed }
+        return current.read(body)
     }
 
     private func read<T: Sendable>(_ body: @escaping @Sendable (Database) throws -> T) async throws -> T {

@@ -144,6 +144,8 @@ enum StoreFile {
         configuration.prepareDatabase { db in
             // A reader drops its page cache after every commit, so the default of 2 MiB each is mostly wasted.
             if db.configuration.readonly { try db.execute(sql: "PRAGMA cache_size = -256") }
+            // The journal of a commit's savepoints would otherwise be a file in /var/tmp.
+            try db.execute(sql: "PRAGMA temp_store = MEMORY")
         }
         return configuration
     }

@@ -43,9 +43,13 @@ struct WriteContext: TransactionTarget {
     private(set) var batches: [WatchBatch] = []
     /// Set by a compaction.
     private(set) var compacted: Revision?
+    /// The entries before this commit.
+    private let current: SharedEntries?
+    private var written: Set<StoreKey> = []
 
-    init(_ db: Database) throws {
+    init(_ db: Database, current: SharedEntries? = nil) throws {
         self.db = db
+        self.current = current
         let row = try Row.fetchOne(db.cachedStatement(sql: "SELECT revision FROM state"))
         guard let row else { throw CoveyError(.corrupt, "the store's revision is missing") }
         revision = Revision(row[0])
@@ -84,7 +88,10 @@ struct WriteContext: TransactionTarget {
         compacted = wanted
     }
 
-    func entry(_ key: StoreKey) throws -> StoreEntry? { try db.entry(key) }
+    func entry(_ key: StoreKey) throws -> StoreEntry? {
+        if !written.contains(key), let entry = current?.read({ StoreEntry??.some($0[key]) }) { return entry }
+        return try db.entry(key)
+    }
 
     func isEmpty(_ prefix: StoreKey) throws -> Bool {
         let statement = try db.cachedStatement(
@@ -97,9 +104,10 @@ struct WriteContext: TransactionTarget {
             db.cachedStatement(sql: "SELECT 1 FROM lease WHERE id = ?"), arguments: [lease.number]) != nil
     }
 
-    func write(_ entry: StoreEntry) throws {
+    mutating func write(_ entry: StoreEntry) throws {
+        written.insert(entry.key)
         let key = entry.key.text.blob
-        try end(key, at: entry.modRevision)
+        if entry.version > 1 { try end(key, at: entry.modRevision) }
         try db.cachedStatement(
             sql: "INSERT INTO version (key, mod, created, version, lease, value) VALUES (?, ?, ?, ?, ?, ?)"
         ).execute(arguments: [
@@ -108,7 +116,8 @@ struct WriteContext: TransactionTarget {
         ])
     }
 
-    func delete(_ key: StoreKey, at revision: Revision) throws {
+    mutating func delete(_ key: StoreKey, at revision: Revision) throws {
+        written.insert(key)
         try end(key.text.blob, at: revision)
         try db.cachedStatement(
             sql: "INSERT INTO version (key, mod, created, version, value, ended) VALUES (?1, ?2, 0, 0, x'', ?2)"

@@ -11,7 +11,7 @@ extension Virtiofsd {
 
     package func inspect(_ folder: SharedFolder, reading limit: Int?) async -> ShareSource? {
         // The share's server reports why a path is unusable.
-        try? await withDeadline(.seconds(5), "finding \(folder.hostPath)") { [users] in
+        try? await withWorkDeadline(.seconds(5), "finding \(folder.hostPath)") { [users] in
             let (found, sink) = AsyncThrowingStream.makeStream(of: ShareSource.self)
             startThread(named: "covey-share") {
                 sink.yield(

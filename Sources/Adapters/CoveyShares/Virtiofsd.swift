@@ -56,7 +56,7 @@ package struct Virtiofsd: FolderServer {
             return (SharedDescriptor(try Virtiofsd.listen(plan.socket)), served)
         }
         let request = Virtiofsd.request(plan, program: program, flavor, served, listener)
-        _ = try await withDeadline(Virtiofsd.patience, "starting virtiofsd") { [supervisor] in
+        _ = try await withWorkDeadline(Virtiofsd.patience, "starting virtiofsd") { [supervisor] in
             try await supervisor.spawn(request)
         }
     }

@@ -145,6 +145,7 @@ extension Daemon {
     private func nodeSettings(_ certificates: [String], _ host: HostReader) -> NodeSettings {
         var node = settings.node
         node.cpus = host.cpus
+        if node.concurrentStarts == .max { node.concurrentStarts = 2 * host.cpus }
         node.memory = host.memory
         node.hostKernel = host.release
         node.accelerator = settings.accelerator

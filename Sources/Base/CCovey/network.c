@@ -50,11 +50,12 @@ int covey_open_netlink(int protocol) {
     return -1;
 }
 
-int covey_attach_tap(int tun, const char *name, int exclusive) {
+int covey_attach_tap(int tun, const char *name, int exclusive, int multi_queue) {
     struct ifreq request;
     memset(&request, 0, sizeof request);
     strncpy(request.ifr_name, name, IFNAMSIZ - 1);
     request.ifr_flags = (short)(IFF_TAP | IFF_NO_PI | IFF_VNET_HDR | (exclusive ? IFF_TUN_EXCL : 0));
+    if (multi_queue) request.ifr_flags |= IFF_MULTI_QUEUE;
     return ioctl(tun, TUNSETIFF, &request);
 }
 

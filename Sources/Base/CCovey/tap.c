@@ -8,7 +8,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-static int attach(int tap, const char *name, int may_be_new) {
+static int attach(int tap, const char *name, int may_be_new, int flags) {
     struct ifreq request;
     memset(&request, 0, sizeof request);
     if (strlen(name) >= sizeof request.ifr_name) {
@@ -16,7 +16,7 @@ static int attach(int tap, const char *name, int may_be_new) {
         return -1;
     }
     strcpy(request.ifr_name, name);
-    request.ifr_flags = IFF_TAP | IFF_NO_PI | IFF_VNET_HDR;
+    request.ifr_flags = (short)(IFF_TAP | IFF_NO_PI | IFF_VNET_HDR | flags);
     if (ioctl(tap, TUNSETIFF, &request) != 0 || ioctl(tap, TUNGETIFF, &request) != 0) return -1;
     if (may_be_new || request.ifr_flags & IFF_PERSIST) return 0;
     // There was none, so that the kernel made one, which goes with the descriptor.
@@ -24,15 +24,28 @@ static int attach(int tap, const char *name, int may_be_new) {
     return -1;
 }
 
-static int open_tap(const char *name, int may_be_new) {
+static int open_tap(const char *name, int may_be_new, int flags) {
     int tap = open("/dev/net/tun", O_RDWR | O_CLOEXEC | O_NONBLOCK);
-    if (tap < 0 || attach(tap, name, may_be_new) == 0) return tap;
+    if (tap < 0 || attach(tap, name, may_be_new, flags) == 0) return tap;
     int failure = errno;
     close(tap);
     errno = failure;
     return -1;
 }
 
-int covey_open_tap(const char *name) { return open_tap(name, 0); }
+static const char unplugged_name[] = "covey-idle%d";
 
-int covey_open_unplugged_tap(void) { return open_tap("covey-idle%d", 1); }
+int covey_open_tap(const char *name) { return open_tap(name, 0, 0); }
+
+int covey_open_unplugged_tap(void) { return open_tap(unplugged_name, 1, 0); }
+
+int covey_open_first_queue(const char *name) {
+    return open_tap(name ? name : unplugged_name, !name, IFF_MULTI_QUEUE);
+}
+
+int covey_open_next_queue(int queue) {
+    struct ifreq request;
+    memset(&request, 0, sizeof request);
+    if (ioctl(queue, TUNGETIFF, &request) != 0) return -1;
+    return open_tap(request.ifr_name, 1, IFF_MULTI_QUEUE);
+}

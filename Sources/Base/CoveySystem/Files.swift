@@ -1,22 +1,33 @@
 internal import Glibc
 
-/// Writes a file so that it is there wholly or not at all, also after a power cut:
-/// temporary file, fsync, rename, fsync of the folder.
-package func writeFileAtomically(_ path: String, _ bytes: [UInt8], mode: UInt32 = 0o600) throws(SystemError) {
+/// What a power cut leaves of a file that has just been written.
+package enum FileDurability: Sendable {
+    /// The new content. It takes two flushes.
+    case durable
+    /// The old content or the new. It takes one flush.
+    case whole
+    /// Anything. For files that mean nothing after a reboot.
+    case volatile
+}
+
+/// Replaces a file by a rename, so that no process sees a part of it.
+package func writeFileAtomically(
+    _ path: String, _ bytes: [UInt8], mode: UInt32 = 0o600, _ durability: FileDurability = .durable
+) throws(SystemError) {
     let folder = parentFolder(path)
     let temporary = "\(path).\(getpid()).\(UInt32.random(in: .min ... .max)).new"
     do throws(SystemError) {
         let file = try openFile(temporary, [.writeOnly, .create, .exclusive], mode: mode)
         try check("fchmod", temporary) { fchmod(file.raw, mode) }
         try writeAll(file.raw, bytes)
-        try check("fsync", temporary) { fsync(file.raw) }
+        if durability != .volatile { try check("fsync", temporary) { fsync(file.raw) } }
         try file.close()
         try check("rename", path) { rename(temporary, path) }
     } catch {
         _ = unlink(temporary)
         throw error
     }
-    try syncFolder(folder)
+    if durability == .durable { try syncFolder(folder) }
 }
 
 /// Makes a folder's entries durable.

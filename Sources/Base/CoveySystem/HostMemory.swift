@@ -9,10 +9,10 @@ package struct HostMemory: Sendable {
 
     /// Reads it; nil if the kernel does not report it. Blocks.
     package init?() throws {
-        let lines = try readText("/proc/meminfo").split(separator: "\n")
+        let lines = try readText("/proc/meminfo").utf8.split(separator: UInt8(ascii: "\n"))
         func value(_ name: String) -> ByteCount? {
-            let words = lines.first { $0.hasPrefix("\(name):") }?.split(whereSeparator: \.isWhitespace)
-            return words?.dropFirst().first.flatMap { Int64($0) }.map { ByteCount($0 << 10) }
+            let words = lines.first { $0.starts(with: "\(name):".utf8) }?.split(separator: UInt8(ascii: " "))
+            return words?.dropFirst().first.flatMap { Int64(Substring($0)) }.map { ByteCount($0 << 10) }
         }
         guard let total = value("MemTotal"), let available = value("MemAvailable") else { return nil }
         (self.total, self.available) = (total, available)

@@ -1,3 +1,4 @@
+internal import CCovey
 internal import CoveyValues
 internal import Glibc
 
@@ -28,11 +29,16 @@ package struct RangeCopier {
     package mutating func copyData(
         of source: Int32, upTo end: Int, zeros: Zeros, progress: (Int) -> Void = { _ in }
     ) throws {
+        // Sealed memory can neither shrink nor have I/O errors, which would be signals in a mapping.
+        let isMappable = covey_memory_is_sealed(source) == 1
         var position = 0
         while let data = try SparseFile.nextData(in: source, from: position), data.lowerBound < end {
             position = min(data.upperBound, end)
             for start in stride(from: data.lowerBound, to: position, by: buffer.count) {
-                try copy(start..<min(start + buffer.count, position), of: source, to: start, zeros: zeros)
+                let range = start..<min(start + buffer.count, position)
+                if try !isMappable || !copyMapped(range, of: source, zeros: zeros) {
+                    try copy(range, of: source, to: start, zeros: zeros)
+                }
                 progress(start)
             }
         }
@@ -49,6 +55,16 @@ package struct RangeCopier {
             try buffer.withUnsafeBytes { try write(.init(rebasing: $0[..<count]), at: offset + done, zeros) }
             done += count
         }
+    }
+
+    /// Saves the copy into the buffer. Returns false if the range cannot be mapped.
+    private func copyMapped(_ range: Range<Int>, of source: Int32, zeros: Zeros) throws -> Bool {
+        try cancellation.check()
+        let mapping = mmap(nil, range.count, PROT_READ, MAP_PRIVATE, source, range.lowerBound)
+        guard let mapping, mapping != MAP_FAILED else { return false }
+        defer { munmap(mapping, range.count) }
+        try write(UnsafeRawBufferPointer(start: mapping, count: range.count), at: range.lowerBound, zeros)
+        return true
     }
 
     private func write(_ bytes: UnsafeRawBufferPointer, at offset: Int, _ zeros: Zeros) throws {

@@ -7,11 +7,13 @@ internal import Synchronization
 /// One waiter for reading and one for writing a descriptor at a time. A waiter must have ended
 /// (by readiness or by cancelling its task) before the descriptor is closed.
 package final class Reactor: Sendable {
-    private enum Direction { case read, write }
+    private enum Direction { case read, write, hangup }
 
     private struct Waiting {
         var read: (id: UInt64, continuation: CheckedContinuation<Void, any Error>)?
         var write: (id: UInt64, continuation: CheckedContinuation<Void, any Error>)?
+        /// Whether the reader waits only for the peer's end.
+        var ignoresData = false
     }
 
     private struct State {
@@ -48,6 +50,9 @@ package final class Reactor: Sendable {
     /// Suspends until the descriptor can be written or failed.
     package func writable(_ descriptor: Int32) async throws { try await wait(descriptor, .write) }
 
+    /// Suspends until the peer of a socket has closed, whatever is still unread. It takes the place of the reader.
+    package func closed(_ descriptor: Int32) async throws { try await wait(descriptor, .hangup) }
+
     private func wait(_ descriptor: Int32, _ direction: Direction) async throws {
         let id = state.withLock { state in
             state.nextID += 1
@@ -59,9 +64,10 @@ package final class Reactor: Sendable {
                     if state.stopped || state.cancelled.remove(id) != nil { return CancellationError() }
                     var waiting = state.waiting[descriptor] ?? Waiting()
                     switch direction {
-                    case .read:
+                    case .read, .hangup:
                         precondition(waiting.read == nil, "two readers wait on one descriptor")
                         waiting.read = (id, continuation)
+                        waiting.ignoresData = direction == .hangup
                     case .write:
                         precondition(waiting.write == nil, "two writers wait on one descriptor")
                         waiting.write = (id, continuation)
@@ -115,7 +121,7 @@ package final class Reactor: Sendable {
     private func arm(_ descriptor: Int32, _ waiting: Waiting) -> SystemError? {
         var event = epoll_event()
         event.events = EPOLLONESHOT.rawValue
-        if waiting.read != nil { event.events |= EPOLLIN.rawValue | EPOLLRDHUP.rawValue }
+        if waiting.read != nil { event.events |= (waiting.ignoresData ? 0 : EPOLLIN.rawValue) | EPOLLRDHUP.rawValue }
         if waiting.write != nil { event.events |= EPOLLOUT.rawValue }
         event.data.fd = descriptor
         if epoll_ctl(epoll, EPOLL_CTL_ADD, descriptor, &event) == 0 { return nil }

@@ -20,9 +20,10 @@ package final class Signal: Sendable {
 
     /// Calls `check` now and after each ``notify()``, until it returns a value. Errors: ``ErrorCode/deadline``.
     package func wait<T: Sendable>(
-        _ limit: Duration, _ what: String, until check: @escaping @Sendable () async throws -> T?
+        _ limit: Duration, _ what: String, clock: any Clock<Duration> = ContinuousClock(),
+        until check: @escaping @Sendable () async throws -> T?
     ) async throws -> T {
-        try await withDeadline(limit, what) { () async throws -> T in
+        try await withDeadline(limit, what, clock: clock) { () async throws -> T in
             var changes = self.subscribe().makeAsyncIterator()
             repeat {
                 if let value = try await check() { return value }

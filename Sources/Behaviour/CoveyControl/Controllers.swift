@@ -52,15 +52,20 @@ package struct Controllers: Sendable {
     }
 
     private func control(_ repositories: Repositories) async throws {
+        let index = PlacementIndex(repositories, node: node, clock: clock)
         try await withThrowingTaskGroup(of: Void.self) { group in
+            group.addTask { try await index.run() }
             group.addTask {
-                try await PlacementController(repositories, node: node, now: now, clock: clock, logger: logger).run()
+                try await PlacementController(
+                    repositories, node: node, index: index, now: now, clock: clock, logger: logger
+                ).run()
             }
             group.addTask {
-                try await TaskController(repositories, node: node, now: now, clock: clock, logger: logger).run()
+                try await TaskController(repositories, node: node, index: index, now: now, clock: clock, logger: logger)
+                    .run()
             }
             group.addTask {
-                var services = ServiceController(repositories, node: node, clock: clock, logger: logger)
+                var services = ServiceController(repositories, node: node, index: index, clock: clock, logger: logger)
                 try await services.run()
             }
             group.addTask {

@@ -6,14 +6,15 @@ package import Logging
 
 /// Gives queued VMs a node and capacity.
 ///
-/// Each pass reads the queue and the cluster, so nothing is remembered and no change can be missed. The binding
-/// transaction checks capacity again: a stale pass cannot overcommit a node.
+/// Each pass reads the queue. It takes the cluster from the ``PlacementIndex``, or from the store unless all VMs fit by
+/// that. The binding transaction checks capacity again: a stale pass cannot overcommit a node.
 package struct PlacementController: Sendable {
     /// The most nodes that are written to at a time.
     private static let concurrency = 16
 
     private let repositories: Repositories
     private let node: NodeID
+    private let index: PlacementIndex?
     private let now: @Sendable () -> Timestamp
     private let clock: StoreClock
     private let logger: Logger
@@ -21,11 +22,13 @@ package struct PlacementController: Sendable {
 
     /// - Parameter node: The node that it runs on.
     package init(
-        _ repositories: Repositories, node: NodeID, now: @escaping @Sendable () -> Timestamp,
+        _ repositories: Repositories, node: NodeID, index: PlacementIndex? = nil,
+        now: @escaping @Sendable () -> Timestamp,
         clock: StoreClock = StoreClock(), logger: Logger
     ) {
         self.repositories = repositories
         self.node = node
+        self.index = index
         self.now = now
         self.clock = clock
         self.logger = logger
@@ -47,15 +50,42 @@ package struct PlacementController: Sendable {
     /// Works through the queue once. Returns the revision that it started from, and whether the queue had VMs.
     @discardableResult
     package func pass() async throws -> (revision: Revision, isWaiting: Bool) {
-        let queue = try await placements.queue()
-        for record in queue.setAside { logger.error("record quarantined", metadata: ["key": "\(record.key)"]) }
-        let waiting = try await UnboundMachines(repositories: repositories, now: now()).settle(queue.items)
-        guard !waiting.isEmpty else { return (queue.revision, false) }
-        var view = try await placements.view(from: node)
+        let queue = try await placements.readQueue()
+        let revision = queue.machines.revision
+        for record in queue.machines.setAside { logger.error("record quarantined", metadata: ["key": "\(record.key)"]) }
+        let waiting = try await UnboundMachines(repositories: repositories, now: now()).settle(queue)
+        guard !waiting.isEmpty else { return (revision, false) }
+        if try await !placeByIndex(waiting, of: queue) { try await placeByStore(waiting, of: queue) }
+        return (revision, true)
+    }
+
+    /// Writes nothing, and returns false, unless all are new VMs that fit.
+    private func placeByIndex(_ waiting: [MachineID: VirtualMachine], of queue: PlacementQueue) async throws -> Bool {
+        guard let index, waiting.values.allSatisfy({ $0.status.node == nil }), let snapshot = try await index.snapshot()
+        else { return false }
+        var scheduler = snapshot.scheduler
+        var bindings: [NodeID: [VirtualMachine]] = [:]
+        for demand in Scheduler.ordered(try await demands(of: waiting, in: snapshot.view)) {
+            guard case .place(let node) = scheduler.schedule(demand), let machine = waiting[demand.reservation.machine]
+            else { return false }
+            bindings[node, default: []].append(machine)
+        }
+        for node in bindings.keys.sorted() where try await !index.confirms(node, of: snapshot) { return false }
+        try await bind(bindings, of: queue, in: snapshot.view)
+        return true
+    }
+
+    private func demands(of waiting: [MachineID: VirtualMachine], in view: ClusterView) async throws -> [Demand] {
         var demands: [Demand] = []
-        for machine in queue.items where waiting[machine.metadata.id] != nil {
+        for (_, machine) in waiting.sorted(by: { $0.key < $1.key }) {
             try await attempt(machine) { demands.append(try await placements.demand(of: machine, in: view)) }
         }
+        return demands
+    }
+
+    private func placeByStore(_ waiting: [MachineID: VirtualMachine], of queue: PlacementQueue) async throws {
+        var view = try await placements.view(from: node)
+        var demands = try await demands(of: waiting, in: view)
         // A preempted VM must not get back the capacity that it has freed for a failover.
         if waiting.values.contains(where: { $0.status.node != nil }) {
             let failovers = try await FailoverDemands(repositories: repositories).all(in: view)
@@ -81,26 +111,42 @@ package struct PlacementController: Sendable {
             case .preempt(let node, let victims): postponed.append((machine, .preempt(node, victims: victims), []))
             }
         }
-        try await bind(bindings)
+        try await bind(bindings, of: queue, in: view)
         for (machine, decision, reasons) in postponed {
             try await attempt(machine) { try await postpone(machine, decision, reasons) }
         }
-        return (queue.revision, true)
     }
 
     /// One node's bindings are written in order, since they compare the same key.
-    private func bind(_ bindings: [NodeID: [VirtualMachine]]) async throws {
+    private func bind(_ bindings: [NodeID: [VirtualMachine]], of queue: PlacementQueue, in view: ClusterView)
+        async throws
+    {
+        let limited = Set(view.vmsPerNode.keys)
         try await withThrowingTaskGroup(of: Void.self) { group in
             for (index, (node, machines)) in bindings.sorted(by: { $0.key < $1.key }).enumerated() {
                 if index >= Self.concurrency { try await group.next() }
                 group.addTask {
-                    for machine in machines {
-                        try await attempt(machine) { try await bind(machine, to: node) }
+                    for batch in queue.batches(of: machines, limitedTenants: limited) {
+                        if try await bind(together: batch, of: queue, to: node) { continue }
+                        for machine in batch { try await attempt(machine) { try await bind(machine, to: node) } }
                     }
                 }
             }
             try await group.waitForAll()
         }
+    }
+
+    /// False leaves the VMs to be bound one by one, which also reports why one of them cannot be.
+    private func bind(together batch: [VirtualMachine], of queue: PlacementQueue, to node: NodeID) async throws -> Bool
+    {
+        guard batch.count > 1 else { return false }
+        do {
+            guard try await placements.bind(together: batch, of: queue, to: node) else { return false }
+        } catch let error as CoveyError where error.code != .unavailable {
+            return false
+        }
+        for machine in batch { Instrument.placementWait.observe(now().since(machine.metadata.createdAt)) }
+        return true
     }
 
     private func bind(_ machine: VirtualMachine, to node: NodeID) async throws {

@@ -1,6 +1,7 @@
 package import CoveyModel
 package import CoveyRepositories
 internal import CoveyScheduler
+internal import CoveySystem
 internal import CoveyTelemetry
 package import Logging
 
@@ -12,24 +13,38 @@ package struct TaskController: Sendable {
 
     private let repositories: Repositories
     private let node: NodeID
+    private let index: PlacementIndex?
     private let now: @Sendable () -> Timestamp
     private let clock: StoreClock
     private let logger: Logger
 
     /// - Parameter node: The node that it runs on.
     package init(
-        _ repositories: Repositories, node: NodeID, now: @escaping @Sendable () -> Timestamp,
+        _ repositories: Repositories, node: NodeID, index: PlacementIndex? = nil,
+        now: @escaping @Sendable () -> Timestamp,
         clock: StoreClock = StoreClock(), logger: Logger
     ) {
         (self.repositories, self.node, self.now, self.clock, self.logger) = (repositories, node, now, clock, logger)
+        self.index = index
     }
 
     /// Runs until it is cancelled. Errors: the store's.
     package func run() async throws {
         while true {
+            let changes = index?.changes()
             let (revision, isBlocked, pause) = try await pass()
-            try await repositories.taskQueue.waitForChange(
-                after: revision, isBlocked: isBlocked, until: clock.elapsed() + pause, clock: clock)
+            let end = clock.elapsed() + pause
+            let wait: @Sendable () async throws -> Void = {
+                try await repositories.taskQueue.waitForChange(
+                    after: revision, isBlocked: isBlocked, until: end, clock: clock)
+            }
+            // The index may learn of free capacity only after the pass.
+            if isBlocked, let changes {
+                try await untilFirst(wait) { for await _ in changes { return } }
+            } else {
+                try await wait()
+            }
+            try Task.checkCancellation()
         }
     }
 
@@ -38,13 +53,14 @@ package struct TaskController: Sendable {
     package func pass() async throws -> (revision: Revision, isBlocked: Bool, pause: Duration) {
         let due = try await repositories.taskQueue.due(limit: Self.batch)
         try await withThrowingTaskGroup(of: Void.self) { group in
-            for (index, id) in due.tasks.enumerated() {
-                if index >= Self.concurrency { try await group.next() }
+            for (number, id) in due.tasks.enumerated() {
+                if number >= Self.concurrency { try await group.next() }
                 group.addTask { try await step(id) }
             }
             try await group.waitForAll()
         }
-        let isBlocked = try await TaskDispatcher(repositories: repositories, node: node, logger: logger).dispatch()
+        let isBlocked = try await TaskDispatcher(repositories: repositories, node: node, index: index, logger: logger)
+            .dispatch()
         // The wall clock may be set, and a step that has failed is tried again.
         let longest = Duration.seconds(isBlocked || !due.tasks.isEmpty ? 5 : due.wake == nil ? 300 : 30)
         return (due.revision, isBlocked, min(max(due.wake?.since(now()) ?? longest, .zero), longest))

@@ -11,13 +11,36 @@ struct TaskDispatcher {
 
     let repositories: Repositories
     let node: NodeID
+    let index: PlacementIndex?
     let logger: Logger
+
+    private struct OutdatedIndex: Error {}
 
     /// Returns whether tasks remain queued.
     func dispatch() async throws -> Bool {
         var heads = try await repositories.taskQueue.heads(limit: Self.window)
         guard !heads.isEmpty else { return false }
-        let view = try await repositories.placements.view(from: node).limitedForTasks
+        if let index, let snapshot = try await index.snapshot() {
+            var confirmed: Set<NodeID> = []
+            do {
+                try await dispatch(heads, in: snapshot.view.limitedForTasks) { target in
+                    guard confirmed.insert(target).inserted else { return }
+                    guard try await index.confirms(target, of: snapshot) else { throw OutdatedIndex() }
+                }
+                return true
+            } catch is OutdatedIndex {
+                heads = try await repositories.taskQueue.heads(limit: Self.window)
+            }
+        }
+        try await dispatch(heads, in: try await repositories.placements.view(from: node).limitedForTasks) { _ in }
+        return true
+    }
+
+    /// - Parameter confirm: Called before a node gets a task.
+    private func dispatch(_ queued: [TaskQueue.Head], in view: ClusterView, confirm: (NodeID) async throws -> Void)
+        async throws
+    {
+        var heads = queued
         var scheduler = Scheduler(view)
         // VMs that wait for a node keep their claim to it.
         for machine in try await repositories.placements.queue().items where machine.spec.wanted != .stopped {
@@ -32,7 +55,7 @@ struct TaskDispatcher {
         while let index = next(of: heads) {
             let task = heads[index].tasks.removeFirst()
             let need = Need(tenant: task.metadata.tenant, machine: task.spec.machine)
-            if holds[need] == nil { holds[need] = try await launch(task, &scheduler, view) }
+            if holds[need] == nil { holds[need] = try await launch(task, &scheduler, view, confirm) }
             if let hold = holds[need] {
                 _ = try await ifFound {
                     try await repositories.taskQueue.hold(
@@ -48,7 +71,6 @@ struct TaskDispatcher {
             // The rest of its queue has not been read, and must not lose its turn to the other tenants.
             if heads[index].tasks.isEmpty { break }
         }
-        return true
     }
 
     /// Tasks with the same need share the fate of the first in a pass.
@@ -72,12 +94,16 @@ struct TaskDispatcher {
     }
 
     /// Nil if the task has got its VM.
-    private func launch(_ task: BatchTask, _ scheduler: inout Scheduler, _ view: ClusterView) async throws -> Hold? {
+    private func launch(
+        _ task: BatchTask, _ scheduler: inout Scheduler, _ view: ClusterView, _ confirm: (NodeID) async throws -> Void
+    ) async throws -> Hold? {
         do {
             let demand = try await repositories.placements.demand(of: task.plannedMachine, in: view)
             var after = scheduler
             switch after.schedule(demand) {
-            case .place(let target): try await repositories.taskQueue.launch(task, on: target)
+            case .place(let target):
+                try await confirm(target)
+                try await repositories.taskQueue.launch(task, on: target)
             case .preempt: try await repositories.taskQueue.launch(task, on: nil)
             case .wait:
                 return Hold(

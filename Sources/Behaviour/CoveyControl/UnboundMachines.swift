@@ -7,10 +7,10 @@ struct UnboundMachines {
     let now: Timestamp
 
     /// Returns the queued VMs that are still to be scheduled.
-    func settle(_ queue: [VirtualMachine]) async throws -> [MachineID: VirtualMachine] {
-        var operations = Dictionary(grouping: try await repositories.placements.operations(), by: \.spec.targetID)
+    func settle(_ queue: PlacementQueue) async throws -> [MachineID: VirtualMachine] {
+        var operations = Dictionary(grouping: queue.operations, by: \.spec.targetID)
         var waiting: [MachineID: VirtualMachine] = [:]
-        for machine in queue {
+        for machine in queue.machines.items {
             let (id, spec) = (machine.metadata.id, machine.spec)
             guard machine.status.node == nil else {
                 if spec.wanted != .stopped, !spec.deleting { waiting[id] = machine }

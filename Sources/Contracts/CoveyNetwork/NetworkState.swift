@@ -86,6 +86,8 @@ package struct HostedInterface: Hashable, Sendable {
     package var receives: TrafficLimit?
     /// Whether its tap stays down and off the bridge: what runs in the machine still has the addresses of another one.
     package var isApart = false
+    /// Whether its VMM opens several queues. A tap that is open stays as it is.
+    package var isMultiQueue = false
     /// Whether traffic to and from other VMs is blocked.
     package var isIsolated = false
     /// Whether it may connect to the host, whatever its network allows.

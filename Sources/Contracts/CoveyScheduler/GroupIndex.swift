@@ -45,6 +45,21 @@ struct GroupIndex: Sendable {
         }
     }
 
+    mutating func remove(_ reservation: Reservation, on node: Int) {
+        guard let placement = reservation.placement else { return }
+        for group in placement.groups {
+            let key = Key(tenant: reservation.tenant, group: group)
+            guard var found = members.removeValue(forKey: key) else { continue }
+            if let index = found.all.firstIndex(of: node) { found.all.remove(at: index) }
+            if let exclusive = placement.spread.filter({ $0.group == group && $0.required }).map(\.domain).max(),
+                let index = found.exclusive[exclusive]?.firstIndex(of: node)
+            {
+                found.exclusive[exclusive]?.remove(at: index)
+            }
+            if !found.all.isEmpty { members[key] = found }
+        }
+    }
+
     /// The rules that apply to a VM: its own, and the required spread rules of its groups' other members.
     func rules(for demand: Demand) -> GroupRules {
         var rules = GroupRules()

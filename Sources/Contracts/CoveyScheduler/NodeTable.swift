@@ -67,6 +67,25 @@ struct NodeTable: Sendable {
         members[position].reservations.append(assumed)
     }
 
+    /// Returns the reservation that the VM had there.
+    mutating func replace(_ machine: MachineID, with new: Reservation?, on position: Int) -> Reservation? {
+        let offset = members[position].reservations.firstIndex { $0.machine == machine }
+        let old = offset.map { members[position].reservations.remove(at: $0) }
+        if let new { members[position].reservations.insert(new, at: offset ?? members[position].reservations.count) }
+        if old == nil, new != nil { markPlaced(position) }
+        loads[position].free = loads[position].free + (old?.resources ?? .zero) - (new?.resources ?? .zero)
+        loads[position].machines = members[position].reservations.count
+        updateShare(position)
+        for case let image? in old?.image == new?.image ? [] : [old?.image, new?.image] {
+            holders[image]?.removeAll { $0 == position }
+            if members[position].reservations.contains(where: { $0.image == image }) {
+                holders[image, default: []].append(position)
+            }
+            if holders[image]?.isEmpty == true { holders[image] = nil }
+        }
+        return old
+    }
+
     mutating func evict(_ victims: [MachineID], on position: Int) {
         for (offset, reservation) in members[position].reservations.enumerated()
         where victims.contains(reservation.machine) {

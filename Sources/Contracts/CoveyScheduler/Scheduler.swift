@@ -26,6 +26,19 @@ package struct Scheduler: Sendable {
         groups = GroupIndex(view)
     }
 
+    /// The nodes with their reservations, those that were assumed included.
+    package var members: [ClusterView.Member] { table.members }
+
+    /// Nil for a node that it does not know.
+    package func member(_ node: NodeID) -> ClusterView.Member? { table.index[node].map { table.members[$0] } }
+
+    /// Follows a change of the cluster, in time that does not depend on the other nodes' VMs. Nil removes the reservation.
+    package mutating func set(_ reservation: Reservation?, of machine: MachineID, on node: NodeID) {
+        guard let index = table.index[node] else { return }
+        if let old = table.replace(machine, with: reservation, on: index) { groups.remove(old, on: index) }
+        if let reservation { groups.add(reservation, on: index) }
+    }
+
     /// Orders a queue: the highest priority first, then the oldest VM.
     package static func ordered(_ demands: [Demand]) -> [Demand] {
         demands.sorted {

@@ -15,7 +15,7 @@ package enum UnsupervisedProcess {
         if covey_pidfd_send_signal(found.raw, SIGKILL) != 0 && errno != ESRCH {
             throw SystemError("pidfd_send_signal", "process \(identity.pid)").coveyError
         }
-        try await withDeadline(limit, "waiting for process \(identity.pid) to exit after SIGKILL") {
+        try await withWorkDeadline(limit, "waiting for process \(identity.pid) to exit after SIGKILL") {
             try await reactor.readable(found.raw)
         }
     }

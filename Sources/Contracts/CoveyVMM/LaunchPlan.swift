@@ -104,6 +104,9 @@ package struct LaunchPlan: Hashable, Sendable {
     /// The part of ``memory`` that is for VMs that may join. The host provides it only when they do.
     package var room = ByteCount(0)
 
+    /// Drivers other than QEMU ignore it.
+    package var tuning = DeviceTuning()
+
     /// Makes a plan.
     package init(
         machine: MachineID, name: String, instance: InstanceID, runGeneration: Int64, accelerator: Accelerator,

@@ -57,7 +57,7 @@ package struct ProcessMemoryKeeper: MemoryKeeper {
         guard try await supervisor.processes().contains(where: { $0.name == name }) else { return }
         do {
             try await supervisor.kill(name)
-            try await withDeadline(Self.limit, "releasing a memory template") { [supervisor] in
+            try await withWorkDeadline(Self.limit, "releasing a memory template") { [supervisor] in
                 _ = try await supervisor.waitForExit(name)
             }
             try await supervisor.forget(name)

@@ -36,7 +36,7 @@ package struct UnixHTTPClient: Sendable {
         _ method: String, _ path: String, body: [UInt8]?, passing descriptor: SharedDescriptor?, within limit: Duration
     ) async throws -> (status: Int, body: [UInt8]) {
         let request = Self.request(method, path, body: body)
-        let answer = try await withDeadline(limit, "waiting for the response to \(method) \(path)") {
+        let answer = try await withWorkDeadline(limit, "waiting for the response to \(method) \(path)") {
             [socket, reactor] in
             do {
                 let stream = try await ByteStream.connect(to: socket, reactor: reactor)

@@ -18,7 +18,7 @@ package struct VMMProcesses: Sendable {
 
     /// Nil if the supervisor has no process of that name.
     package func find(_ name: String) async throws -> SupervisedProcess? {
-        try await withDeadline(limits.response, "listing the guard's processes") {
+        try await withWorkDeadline(limits.response, "listing the guard's processes") {
             try await supervisor.processes().first { $0.name == name }
         }
     }
@@ -57,6 +57,6 @@ package struct VMMProcesses: Sendable {
     private func step(_ what: String, _ limit: Duration, _ body: @escaping @Sendable () async throws -> Void)
         async throws
     {
-        _ = try await ifFound { try await withDeadline(limit, what, operation: body) }
+        _ = try await ifFound { try await withWorkDeadline(limit, what, operation: body) }
     }
 }

@@ -52,7 +52,7 @@ package struct Builder: Sendable {
                 .conflict, "vm \(Self.name) is not a builder", remedy: "rename it: covey vm rename \(Self.name) NAME")
         }
         try await report("Starting the builder")
-        try await withDeadline(.seconds(600), "starting the builder") {
+        try await withWorkDeadline(.seconds(600), "starting the builder") {
             try await client.operations.complete(client.machines.start(Self.name))
             while try await !responds() {
                 guard try await !client.machines.get(Self.name).status.phase.holdsNothing else {

@@ -39,7 +39,7 @@ package struct BuilderEngine: Sendable {
     /// Makes a call without a body.
     @discardableResult
     package func call(_ request: String) async throws -> JSONValue {
-        try await withDeadline(.seconds(300), "waiting for the builder") {
+        try await withWorkDeadline(.seconds(300), "waiting for the builder") {
             try await send(request) { response, _ in try await response.json() }
         }
     }

@@ -1,11 +1,9 @@
-package import ArgumentParser
+internal import ArgumentParser
 internal import CoveyModel
 internal import CoveySystem
 
 /// The command line: parses, runs one verb and answers the exit code.
 package enum CommandLineProgram {
-    /// Verbs that another target adds, such as `daemon`.
-    @TaskLocal static var extra: [any ParsableCommand.Type] = []
     /// What is done to a root whose daemon does not run; nil where this program cannot.
     @TaskLocal static var offline: OfflineActions?
 
@@ -13,13 +11,12 @@ package enum CommandLineProgram {
     ///
     /// - Parameters:
     ///   - arguments: Without the program's name.
-    ///   - extra: Verbs beside those of this target.
     ///   - offline: What is done to a root whose daemon does not run.
     /// - Returns: The exit code of the command line's table.
     package static func run(
-        arguments: [String], extra: [any ParsableCommand.Type] = [], offline: OfflineActions? = nil
+        arguments: [String], offline: OfflineActions? = nil
     ) async -> Int32 {
-        await $extra.withValue(extra) { await $offline.withValue(offline) { await run(arguments) } }
+        await WorkClock.$load.withValue(.measured) { await $offline.withValue(offline) { await run(arguments) } }
     }
 
     /// Runs a verb inside another program. `write` gets what it prints, with the descriptor that it is for.
@@ -141,7 +138,8 @@ struct RootCommand: AsyncParsableCommand {
                     subcommands: [
                         OperationCommand.self, SystemCommand.self, ConfigCommand.self,
                         DoctorCommand.self, TrashCommand.self, VersionCommand.self, CompletionCommand.self,
-                    ] + CommandLineProgram.extra),
+                        DaemonCommand.self,
+                    ]),
             ])
     }
 }

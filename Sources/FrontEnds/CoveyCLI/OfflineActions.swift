@@ -1,7 +1,7 @@
 package import CoveyConfiguration
 package import CoveyModel
 
-/// What is done to a daemon's root while the daemon does not run: by the program that knows the stores.
+/// What only `covey-daemon` can do: run the daemon, and work on its root while it does not run.
 package struct OfflineActions: Sendable {
     /// What a restore starts from.
     package enum Source: Sendable {
@@ -13,6 +13,16 @@ package struct OfflineActions: Sendable {
         case survivingWorker(backup: String)
     }
 
+    /// Errors: ``ErrorCode/unsupported`` in a program that has none.
+    static var current: OfflineActions {
+        get throws(CoveyError) {
+            guard let actions = CommandLineProgram.offline else { throw DaemonExecutable.missing }
+            return actions
+        }
+    }
+
+    /// Returns when the daemon has stopped.
+    package var runDaemon: @Sendable (DaemonLaunch) async throws -> Void
     /// Restores the state of a root. Returns what was restored.
     package var restore: @Sendable (OfflineRoot, Source) async throws -> RestoredState
     /// Moves a root's state to another store. Returns where it was and where it is.
@@ -29,6 +39,7 @@ package struct OfflineActions: Sendable {
 
     /// Puts the actions together.
     package init(
+        runDaemon: @escaping @Sendable (DaemonLaunch) async throws -> Void,
         restore: @escaping @Sendable (OfflineRoot, Source) async throws -> RestoredState,
         move: @escaping @Sendable (OfflineRoot, _ target: String?) async throws -> MovedState,
         uninstall: @escaping @Sendable (OfflineRoot) async throws -> [String],
@@ -36,6 +47,7 @@ package struct OfflineActions: Sendable {
         examine: @escaping @Sendable (HostQuestion) async -> [Finding],
         repair: @escaping @Sendable (Repair) async throws -> Void
     ) {
+        self.runDaemon = runDaemon
         self.restore = restore
         self.move = move
         self.uninstall = uninstall
@@ -43,6 +55,16 @@ package struct OfflineActions: Sendable {
         self.examine = examine
         self.repair = repair
     }
+}
+
+/// The options of `covey daemon`.
+package struct DaemonLaunch: Sendable {
+    package var root: String?
+    /// The configuration file.
+    package var file: String?
+    package var flags: [SettingKey: String]
+    /// Whether to exit after creating the directories and the identity.
+    package var preparesOnly: Bool
 }
 
 /// A daemon's root, as its configuration says.

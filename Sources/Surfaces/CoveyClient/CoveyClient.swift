@@ -36,14 +36,6 @@ package struct CoveyClient: Sendable {
         to endpoint: DaemonEndpoint, tenant: String? = nil, timeout: Duration = .seconds(30),
         _ body: @escaping @Sendable (CoveyClient) async throws -> Result
     ) async throws -> Result {
-        let config = Transport.Config.defaults { config in
-            config.connection.flushCoalescing = nil
-            // Without allowWithoutCalls, the transport stops its pings for good when the first call has ended.
-            config.connection.keepalive = .init(time: .seconds(30), timeout: .seconds(20), allowWithoutCalls: true)
-            config.http2.maxFrameSize = 1 << 20
-            config.backoff.initial = .milliseconds(50)
-            config.backoff.max = .seconds(1)
-        }
         func with<T>(_ client: GRPCClient<DaemonTransport>, _ body: (CoveyClient) async throws -> T) async throws -> T {
             // Its end is not waited for: a program that has its answer ends, and the goodbye takes as long as the call.
             let connections = Task { try await client.runConnections() }
@@ -52,23 +44,22 @@ package struct CoveyClient: Sendable {
         }
         switch endpoint {
         case .local(let path):
-            if let reason = unreachable(endpoint) { throw reason }
-            let transport: Transport
-            do {
-                transport = try Transport(
-                    target: .unixDomainSocket(path: path, authority: "localhost"), transportSecurity: .plaintext,
-                    config: config)
-            } catch { throw CoveyError(.internalError, "cannot connect to \(endpoint)", cause: error) }
-            return try await with(GRPCClient(transport: .socket(transport)), body)
+            let connections: LocalConnections
+            do throws(SystemError) { connections = try LocalConnections(path: path) } catch {
+                throw refusal(error, at: endpoint)
+            }
+            defer { connections.close() }
+            let client = GRPCClient<DaemonTransport>(transport: .local(connections))
+            return try await body(CoveyClient(client, endpoint: endpoint, tenant: tenant, timeout: timeout))
         case .remote(let api):
             let remote = try RemoteConnection(api)
             var failure: CoveyError?
             // A node may take connections and still not serve, so each gets its turn as the first.
             for first in api.servers.indices {
                 let servers = Array(api.servers[first...] + api.servers[..<first])
-                let transport = try await remote.transport(to: servers, config: config)
+                let transport = try await remote.transport(to: servers, config: http2Configuration)
                 let result = try await with(
-                    GRPCClient(transport: .socket(transport), interceptors: remote.interceptors)
+                    GRPCClient(transport: .remote(transport), interceptors: remote.interceptors)
                 ) {
                     client -> Result? in
                     var client = client
@@ -83,6 +74,17 @@ package struct CoveyClient: Sendable {
                 if let result { return result }
             }
             throw remote.refusal(after: failure, at: endpoint)
+        }
+    }
+
+    static var http2Configuration: Transport.Config {
+        .defaults { config in
+            config.connection.flushCoalescing = nil
+            // Without allowWithoutCalls, the transport stops its pings for good when the first call has ended.
+            config.connection.keepalive = .init(time: .seconds(30), timeout: .seconds(20), allowWithoutCalls: true)
+            config.http2.maxFrameSize = 1 << 20
+            config.backoff.initial = .milliseconds(50)
+            config.backoff.max = .seconds(1)
         }
     }
 
@@ -123,33 +125,37 @@ package struct CoveyClient: Sendable {
             _ = try connectUnix(socket)
             return nil
         } catch {
-            if error.isErrno(EAGAIN) { return nil }
-            if error.isErrno(EACCES) || error.isErrno(EPERM) {
-                return CoveyError(
-                    .unavailable, "permission denied for the covey daemon at \(endpoint)",
-                    remedy: "join the socket's group (setting socket.group) and log in again, or use sudo",
-                    retryable: false)
-            }
-            if error.isErrno(ENOENT) || error.isErrno(ECONNREFUSED) || error.isErrno(ENOTDIR) {
-                return CoveyError(
-                    .unavailable, "the covey daemon is not running at \(endpoint)",
-                    remedy: "start it (covey daemon, or ./quickstart), or select another with --host or COVEY_HOST")
-            }
-            return CoveyError(.unavailable, "the covey daemon cannot be reached at \(endpoint)", cause: error)
+            return error.isErrno(EAGAIN) ? nil : refusal(error, at: endpoint)
         }
+    }
+
+    private static func refusal(_ error: SystemError, at endpoint: DaemonEndpoint) -> CoveyError {
+        if error.isErrno(EACCES) || error.isErrno(EPERM) {
+            return CoveyError(
+                .unavailable, "permission denied for the covey daemon at \(endpoint)",
+                remedy: "join the socket's group (setting socket.group) and log in again, or use sudo",
+                retryable: false)
+        }
+        if error.isErrno(ENOENT) || error.isErrno(ECONNREFUSED) || error.isErrno(ENOTDIR) {
+            return CoveyError(
+                .unavailable, "the covey daemon is not running at \(endpoint)",
+                remedy: "start it (covey daemon, or ./quickstart), or select another with --host or COVEY_HOST")
+        }
+        return CoveyError(.unavailable, "the covey daemon cannot be reached at \(endpoint)", cause: error)
     }
 
     /// Options of a call that answers once.
     var options: CallOptions {
         var options = streamOptions
-        options.timeout = timeout
+        // This host's load says nothing of a remote daemon.
+        options.timeout = endpoint == nil || endpoint?.socket != nil ? WorkClock.stretched(timeout) : timeout
         return options
     }
 
     /// The daemon has the deadline of a call that may wait for an image.
     func options(for steps: RunSteps) -> CallOptions { steps.pulls || steps.command != nil ? streamOptions : options }
 
-    /// Options of a stream: no deadline, since the connection's keepalive finds a daemon that is gone.
+    /// Options of a stream: no deadline, since the transport finds a daemon that is gone.
     var streamOptions: CallOptions {
         var options = CallOptions.defaults
         // Named for requests, it bounds what is received.

@@ -8,10 +8,11 @@ internal import GRPCNIOTransportHTTP2Posix
 enum DaemonTransport: ClientTransport {
     typealias Bytes = HTTP2ClientTransport.Posix.Bytes
 
-    case socket(HTTP2ClientTransport.Posix)
+    case local(LocalConnections)
+    case remote(HTTP2ClientTransport.Posix)
     case inProcess(any InProcessAPI, OuterCaller)
 
-    private var connection: HTTP2ClientTransport.Posix? { if case .socket(let socket) = self { socket } else { nil } }
+    private var connection: HTTP2ClientTransport.Posix? { if case .remote(let socket) = self { socket } else { nil } }
 
     var retryThrottle: RetryThrottle? { connection?.retryThrottle }
     func connect() async throws { try await connection?.connect() }
@@ -23,7 +24,23 @@ enum DaemonTransport: ClientTransport {
         _ body: (RPCStream<Inbound, Outbound>, ClientContext) async throws -> T
     ) async throws -> T {
         switch self {
-        case .socket(let socket):
+        case .local(let connections):
+            guard let connection = try await connections.open(largestFrame: options.maxRequestMessageBytes ?? 4 << 20)
+            else {
+                return try await Self.remote(connections.http2()).withStream(
+                    descriptor: descriptor, options: options, body)
+            }
+            let watch =
+                options.timeout == nil
+                ? Task { try await connection.watchPeer(interval: LocalConnections.silenceInterval) } : nil
+            defer {
+                watch?.cancel()
+                connection.abort(with: CancellationError())
+            }
+            return try await body(
+                connection.clientStream(descriptor),
+                ClientContext(descriptor: descriptor, remotePeer: "unix:", localPeer: "unix:"))
+        case .remote(let socket):
             return try await ResettingTransport(socket).withStream(descriptor: descriptor, options: options, body)
         case .inProcess(let api, let caller):
             let requests = Pipe<RPCRequestPart<Bytes>, RPCRequestPart<[UInt8]>> { part in

@@ -77,6 +77,9 @@ package struct DaemonConfiguration: Hashable, Sendable {
     package var guestKernelArguments: [String]
     /// How many boot templates are kept.
     package var bootTemplates: Int
+    package var qemuIOThread: Toggle
+    package var qemuMultiQueue: Toggle
+    package var qemuVhostNet: Toggle
     /// How long superseded data stays in the trash.
     package var trashHours: Int
     /// The most that each tenant has of it.
@@ -101,4 +104,9 @@ package struct DaemonConfiguration: Hashable, Sendable {
     package var clusterWatchdog: String?
     /// How other computers are served.
     package var remote: RemoteAccess
+}
+
+/// The value of a setting that is on or off.
+package enum Toggle: String, CaseIterable, Sendable {
+    case on, off
 }

@@ -64,6 +64,8 @@ package struct ResolvedConfiguration: Sendable {
             taps: try reader.number(.networkTaps, 0...256), guestProxy: try reader.text(.guestProxy),
             guestKernelArguments: try reader.kernelArguments(),
             bootTemplates: try reader.number(.machineBootTemplates, 0...256),
+            qemuIOThread: try reader.word(.qemuIOThread), qemuMultiQueue: try reader.word(.qemuMultiQueue),
+            qemuVhostNet: try reader.word(.qemuVhostNet),
             trashHours: try reader.number(.trashHours, 0...8760),
             trashLimit: try reader.size(.trashLimit, .mebibytes(1)...(.gibibytes(1 << 20))),
             guestCA: try reader.path(.guestCA), guestEgressCA: try reader.word(.guestEgressCA),
@@ -380,6 +382,7 @@ private struct SettingReader {
         case .logLevel: "info"
         case .machineAccel: "auto"
         case .machineBootTemplates: "8"
+        case .qemuIOThread, .qemuMultiQueue, .qemuVhostNet: "off"
         case .trashHours: "24"
         case .trashLimit: "50G"
         case .machineCPUs: "1"

@@ -16,17 +16,22 @@ package struct UnixPeer: Sendable {
     /// Nil if the kernel does not say.
     package let groups: [UInt32]?
 
+    /// Nil if the kernel does not say.
+    package init?(socket: Int32) {
+        var credentials = Credentials()
+        var size = socklen_t(MemoryLayout<Credentials>.size)
+        guard getsockopt(socket, SOL_SOCKET, SO_PEERCRED, &credentials, &size) == 0 else { return nil }
+        uid = credentials.uid
+        gid = credentials.gid
+        groups = Self.peerGroups(socket)
+    }
+
     /// Nil if the channel is no socket.
     package static func of(_ connection: any Channel) -> EventLoopFuture<UnixPeer?> {
-        guard let options = connection as? any SocketOptionProvider else {
-            return connection.eventLoop.makeSucceededFuture(nil)
-        }
-        let asked: EventLoopFuture<Credentials> = options.unsafeGetSocketOption(
-            level: NIOBSDSocket.OptionLevel(rawValue: SOL_SOCKET), name: NIOBSDSocket.Option(rawValue: SO_PEERCRED))
-        return asked.flatMapThrowing { credentials in
-            let groups = try connection.pipeline.syncOperations.withUnsafeTransportIfAvailable(
-                of: NIOBSDSocket.Handle.self, peerGroups)
-            return UnixPeer(uid: credentials.uid, gid: credentials.gid, groups: groups ?? nil)
+        connection.eventLoop.submit {
+            try connection.pipeline.syncOperations.withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) {
+                UnixPeer(socket: $0)
+            } ?? nil
         }
     }
 

@@ -75,10 +75,15 @@ package final class APIServer: Sendable {
     /// - Throws: ``ErrorCode/conflict`` where another daemon serves there.
     package func run(after listeners: [Latch] = [], onReady: @escaping @Sendable () -> Void = {}) async throws {
         let socket = try ListeningSocket(path: context.settings.socket, group: context.settings.socketGroup)
+        let reactor = try Reactor()
+        defer { reactor.shutdown() }
+        let framed = FramedTransport(reactor: reactor, largestMessage: Int(context.settings.largestMessage.bytes))
+        var config = unixConfiguration
+        config.channelDebuggingCallbacks.onBindTCPListener = framed.attach
         let transport = HTTP2ServerTransport.Posix(
-            listeningSocketDescriptor: Int(try socket.duplicate()), transportSecurity: .plaintext,
-            config: unixConfiguration)
+            listeningSocketDescriptor: Int(try socket.duplicate()), transportSecurity: .plaintext, config: config)
         let server = makeServer(transport, callers: .peerCredentials)
+        let framedServer = makeServer(framed, callers: .peerCredentials)
         logger.info("serving", metadata: ["socket": "\(socket.path)"])
         do {
             try await withDeadline(.seconds(120), "binding the daemon's listeners") {
@@ -88,9 +93,11 @@ package final class APIServer: Sendable {
             try await withTaskCancellationHandler {
                 try await withThrowingDiscardingTaskGroup { group in
                     group.addTask { try await server.serveUntilCancelled() }
+                    group.addTask { try await framedServer.serveUntilCancelled() }
                     group.addTask { [shutdown, health] in
                         await shutdown.wait()
                         health.set(serving: false)
+                        framedServer.beginGracefulShutdown()
                         server.beginGracefulShutdown()
                     }
                     // The socket listens already: who connects from here on is served.

@@ -73,7 +73,7 @@ package final class ServiceContext: Sendable {
         _ what: String, _ body: @escaping @Sendable (any NodeGateway) async throws -> T
     ) async throws -> T {
         let gateway = gateway
-        return try await withDeadline(settings.nodeTimeout, what) { try await body(gateway) }
+        return try await withWorkDeadline(settings.nodeTimeout, what) { try await body(gateway) }
     }
 
     /// All nodes by name, with their heartbeat and reservations.

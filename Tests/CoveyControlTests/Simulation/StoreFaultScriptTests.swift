@@ -18,7 +18,13 @@ import Testing
                 return [3: .replyLost, 4: .requestLost, 5: .late][bindings.value]
             }
             let ids = try await withThrowingTaskGroup(of: MachineID.self) { group in
-                for number in 1...12 { group.addTask { try await cluster.create("vm\(number)") } }
+                for number in 1...12 {
+                    group.addTask {
+                        // In waves, because VMs that arrive together share their transactions.
+                        await cluster.wait(seconds: (number - 1) / 4)
+                        return try await cluster.create("vm\(number)")
+                    }
+                }
                 return try await group.reduce(into: [MachineID]()) { $0.append($1) }
             }
             await cluster.wait(seconds: 6)

@@ -13,6 +13,7 @@ bootstrap() {
 bootstrap builder minbase trixie docker.io,docker-cli,docker-buildx
 bootstrap python extract bookworm python3,python3-psycopg2,dash
 rm -r python/usr/share python/var
+bootstrap sshd minbase bookworm openssh-server
 command -v micromamba >/dev/null || { echo "error: Compose 5 comes from conda-forge; install micromamba" >&2 && exit 1; }
 micromamba create -q -y -p "$PWD/conda" -c conda-forge 'docker-cli>=29' 'docker-compose>=5'
 python3 -m venv venv

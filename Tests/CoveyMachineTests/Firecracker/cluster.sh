@@ -1,5 +1,5 @@
 #!/bin/bash
-# Runs in the nested VM: Firecracker VMs in a cluster of two nodes, the second in a network namespace.
+# Runs in the nested VM: VMs under KVM in a cluster of two nodes, the second in a network namespace.
 # shellcheck disable=SC2317 # The steps are called by name.
 # shellcheck source=Tests/CoveyMachineTests/Firecracker/steps.sh
 . /payload/steps.sh
@@ -19,7 +19,8 @@ form() {
     ip -n other -batch - <<<'link set lo up
         link set eth0 up
         address add 192.0.2.2/24 dev eth0'
-    nsenter --net=/run/netns/other setsid covey daemon --root "$other_root" --node-name other </dev/null &>>/run/daemon.log &
+    COVEY_QEMU_VHOST_NET=off COVEY_QEMU_IO_THREAD=off COVEY_QEMU_MULTI_QUEUE=off \
+        nsenter --net=/run/netns/other setsid covey daemon --root "$other_root" --node-name other </dev/null &>>/run/daemon.log &
     covey volume create data --size 32M
     covey vm create --name db --disk 128M --volume data:/data busybox
     token=$(covey cluster init -q --advertise 192.0.2.1)
@@ -49,5 +50,21 @@ drain() {
     same 'memory root' "$(on_disk box '/dev/shm/mark /mark' | xargs)"
 }
 
+# The other node has none of the settings, so it must take them from the VM.
+migrate_tuned() {
+    local pid
+    covey rm -f box db
+    covey node uncordon other
+    covey vm create --name tuned --disk 128M --driver qemu --node nested busybox
+    guest tuned 'echo memory >/dev/shm/mark; echo root >/mark'
+    covey vm migrate tuned --to other --mode live
+    pid=$(status tuned .pid)
+    contains iothread=io0 "$(tr '\0' ' ' <"/proc/$pid/cmdline")"
+    contains /dev/vhost-net "$(readlink "/proc/$pid"/fd/*)"
+    same 'memory root' "$(on_disk tuned '/dev/shm/mark /mark' | xargs)"
+    guest tuned 'ping -4 -c 1 -W 20 host.vm'
+}
+
+export COVEY_QEMU_VHOST_NET=on COVEY_QEMU_IO_THREAD=on COVEY_QEMU_MULTI_QUEUE=on
 install /payload/bin/etcd /usr/bin/
-run_steps form migrate_suspended drain remove_all
+run_steps form migrate_suspended drain migrate_tuned remove_all

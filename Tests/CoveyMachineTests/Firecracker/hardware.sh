@@ -6,5 +6,6 @@ cp -r /payload/Benchmarks /tmp/
 export COVEY_PROGRAMS=/payload/bin COVEY_KERNEL=/payload/kernel.deb
 export COVEY_GUEST_KERNEL_ARGUMENTS='cryptomgr.notests mitigations=off'
 echo 1..1
-/tmp/Benchmarks/run hardware 2>&1 | sed -u 's/^/# /'
+read -ra arguments </payload/arguments
+/tmp/Benchmarks/run "${arguments[@]}" 2>&1 | sed -u 's/^/# /'
 echo 'ok 1 - hardware'

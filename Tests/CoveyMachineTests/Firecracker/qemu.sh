@@ -83,4 +83,47 @@ most_devices() {
     done
 }
 
-run_steps cold_boot template copies idle_after_snapshot most_devices remove_all
+is_tuned() {
+    local pid
+    pid=$(status "$1" .pid)
+    contains iothread=io0 "$(tr '\0' ' ' <"/proc/$pid/cmdline")"
+    contains /dev/vhost-net "$(readlink "/proc/$pid"/fd/*)"
+    guest "$1" 'ping -4 -c 1 -W 20 host.vm; dd if=/dev/urandom of=/data bs=1M count=2 conv=fsync'
+}
+
+restart_with_tuning() {
+    kill_daemon
+    COVEY_QEMU_VHOST_NET=$1 COVEY_QEMU_IO_THREAD=$1 COVEY_QEMU_MULTI_QUEUE=$1 start_daemon
+}
+
+# Saved memory keeps the devices that it booted with, whatever the settings are now.
+tuned_devices() {
+    local name
+    covey rm -f many
+    covey vm create --name earlier busybox
+    covey vm suspend earlier
+    restart_with_tuning on
+    covey vm resume earlier
+    guest earlier 'ping -4 -c 1 -W 20 host.vm'
+    covey rm -f earlier
+    eventually has_templates 2
+    covey volume create tuned --size 64M
+    covey vm create --name tuned busybox
+    same true "$(used_template tuned)"
+    is_tuned tuned
+    guest tuned 'echo kept >/mark'
+    covey fork tuned --name forked
+    covey snapshot create tuned tuned
+    covey vm suspend tuned
+    restart_with_tuning off
+    covey vm resume tuned
+    covey snapshot restore tuned --as restored
+    covey volume attach tuned tuned:/volume
+    guest tuned 'echo x >/volume/x; sync'
+    for name in tuned forked restored; do
+        is_tuned "$name"
+        same kept "$(on_disk "$name" /mark)"
+    done
+}
+
+run_steps cold_boot template copies idle_after_snapshot most_devices tuned_devices remove_all

@@ -1,5 +1,6 @@
 import CoveyModel
 import CoveySystem
+import Glibc
 import Testing
 
 @Suite("A real Firecracker under nested KVM", .tags(.machine))
@@ -54,12 +55,25 @@ struct LongFirecrackerSandboxTests {
 
 @Suite("The benchmark for hosts with KVM", .tags(.machine))
 struct LongFirecrackerBenchmarkTests {
+    /// `COVEY_BESIDE` names the programs of another build, to measure them in the same run.
     @Test("it runs unchanged in the nested VM, and both drivers pass its checks")
-    func hardware() async throws {
+    func starts() async throws {
+        try await Self.run("kvm-starts", beside: getenv("COVEY_BESIDE").map { String(cString: $0) })
+    }
+
+    @Test("fio and iperf3 run with and without each of QEMU's device settings")
+    func devices() async throws { try await Self.run("kvm-devices", beside: nil) }
+
+    private static func run(_ suite: String, beside other: String?) async throws {
+        let script = """
+            cp -r "$1/Benchmarks" "$3/"
+            cp "$2" "$3/kernel.deb"
+            [ -z "$5" ] || cp -rL "$5" "$3/other"
+            echo "$4" ${5:+--beside /payload/other} >"$3/arguments"
+            """
         try await NestedKVM.expectSuccess(of: "hardware.sh") { host in
             try await runScript(
-                #"cp -r "$1/Benchmarks" "$3/" && cp "$2" "$3/kernel.deb""#, Programs.checkout,
-                host.programs.kernelPackage, "\(host.folder)/payload")
+                script, Programs.checkout, host.programs.kernelPackage, "\(host.folder)/payload", suite, other ?? "")
         }
     }
 }
@@ -77,7 +91,8 @@ struct LongFirecrackerFeatureTests {
 
 @Suite("Firecracker in a cluster", .tags(.machine))
 struct LongFirecrackerClusterTests {
-    @Test("a VM and a snapshot keep their memory and disks through a migration and a drain")
+    @Test(
+        "a VM and a snapshot keep their memory and disks through a migration and a drain, and QEMU its device settings")
     func moves() async throws {
         try await NestedKVM.expectSuccess(of: "cluster.sh") { try await addProgram("etcd", to: $0) }
     }

@@ -35,7 +35,7 @@ struct QuickstartTests {
 
             let recorded = try readText("\(host.root)/daemon.pid")
             let pid = try #require(Int32(recorded.dropLast()))
-            try #require(try linkTarget("/proc/\(pid)/exe") == "\(host.root)/lib/covey")
+            try #require(try linkTarget("/proc/\(pid)/exe") == "\(host.root)/lib/covey-daemon")
             _ = kill(pid, SIGTERM)
             try await eventually("its daemon has exited") { ProcessFacts(pid: pid)?.isZombie != false }
         }

@@ -43,7 +43,7 @@ class Fresh(unittest.TestCase):
         before = host.sh(BOOT_ID)
         host.install(os.environ["COVEY_PACKAGE_NEXT"])
         self.assertEqual(host.sh(BOOT_ID), before)
-        expected = ["/usr/lib/covey/covey", "/usr/lib/covey/covey", "/usr/lib/covey/covey-guard"]
+        expected = ["/usr/lib/covey/covey-daemon", "/usr/lib/covey/covey-daemon", "/usr/lib/covey/covey-guard"]
         eventually(lambda: host.programs() == expected)
 
     def purge(self, host):

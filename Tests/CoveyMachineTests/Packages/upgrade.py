@@ -108,7 +108,7 @@ class Upgrade(unittest.TestCase):
                 self.assertEqual(self.redis("get basket"), "apples")
                 self.sql(f"insert into upgraded values ('{host.name}')")
         for host in self.hosts:
-            self.assertEqual(host.programs(), ["/usr/lib/covey/covey", "/usr/lib/covey/covey-guard"])
+            self.assertEqual(host.programs(), ["/usr/lib/covey/covey-daemon", "/usr/lib/covey/covey-guard"])
         eventually(lambda: not self.a.read("cluster status")["warnings"])
 
     def check_tasks(self):

@@ -35,8 +35,8 @@ enum NestedKVM {
             mkdir -p "$1/bin" "$1/lib" "$1/root"
             cp "$2" "$1/main"
             cp "$3/firecracker" "${2%/*}/steps.sh" "$1/"
-            cp "$4"/covey "$4"/covey-guard "$4"/covey-guest* "$4"/covey-driver-check "$1/bin/"
-            ldd "$1/bin/covey" "$1/bin/covey-driver-check" | grep -o '/[^ ]*/swift/[^ ]*' | sort -u | xargs -r cp -t "$1/lib"
+            cp "$4"/covey "$4"/covey-daemon "$4"/covey-guard "$4"/covey-guest* "$4"/covey-driver-check "$1/bin/"
+            ldd "$1/bin/covey-daemon" "$1/bin/covey-driver-check" | grep -o '/[^ ]*/swift/[^ ]*' | sort -u | xargs -r cp -t "$1/lib"
             """
         try await runScript(copy, payload, "\(scripts)/\(script)", firecracker(), host.programs.folder)
         try await host.saveRoot(to: "\(payload)/root")

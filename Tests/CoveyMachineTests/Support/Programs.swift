@@ -20,7 +20,7 @@ struct Programs: Sendable {
     static let profileVariable = getenv("LLVM_PROFILE_FILE").map { "LLVM_PROFILE_FILE=\(String(cString: $0))" }
     /// These are never installed, so they come from the test build.
     private static let checkers = ["covey-disk-check", "covey-driver-check"]
-    private static let needed = ["covey", "covey-guard", "covey-guest"] + checkers
+    private static let needed = ["covey", "covey-daemon", "covey-guard", "covey-guest"] + checkers
 
     /// Errors: ``ErrorCode/notFound`` for a program that was not built.
     static func shared() async throws -> Programs {

@@ -14,6 +14,9 @@ struct LongDockerAPITests {
     @Test("Dockerfiles build, and a rebuild moves only its new layers")
     func builds() async throws { try await DockerClients.run("builds") }
 
+    @Test("50 starts, 20 forks with an ssh server and a build succeed on an overloaded host")
+    func overload() async throws { try await DockerClients.run("overload") }
+
     @Test("Compose and Testcontainers run real software")
     func projects() async throws { try await DockerClients.run("projects") }
 

@@ -3,7 +3,7 @@ internal import CoveyNetwork
 internal import CoveySystem
 internal import Synchronization
 
-/// The firewall of an instance: what a ``FirewallPlan`` says, given to `nft` in one transaction. All calls block.
+/// The firewall of an instance: what a ``FirewallPlan`` says, applied in one transaction. All calls block.
 final class Firewall: Sendable {
     private struct State {
         var policies: [IPAddress: FirewallPolicy] = [:]
@@ -43,8 +43,8 @@ final class Firewall: Sendable {
             let (now, last) = (ContinuousClock.now, state.applied.take())
             try beforeStep()
             if !repairs, let last, now - last.rewrittenAt < Self.rewriteInterval,
-                let update = FirewallUpdate.script(from: last.plan, to: plan),
-                try update.isEmpty || HostProgram.nft.run(["-f", "-"], input: Array(update.utf8)).isSuccess
+                let steps = FirewallUpdate.steps(from: last.plan, to: plan),
+                (try? FirewallUpdate.apply(steps, to: names.table)) != nil
             {
                 state.applied = (plan, last.rewrittenAt)
             } else {

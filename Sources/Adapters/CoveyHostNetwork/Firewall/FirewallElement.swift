@@ -3,14 +3,52 @@ internal import CoveyNetwork
 
 /// An element that one interface adds to a set or map of the firewall.
 struct FirewallElement: Hashable, Sendable {
+    /// One field of a key or a value.
+    enum Field: Hashable, Sendable {
+        case interface(String)
+        case address(IPAddress)
+        /// An IPv6 address in a packet's payload, which nft knows only as a number.
+        case payload(IPv6Address)
+        case mac(MACAddress)
+        case transport(TransportProtocol)
+        case port(UInt16)
+
+        /// In nft's syntax.
+        var text: String {
+            switch self {
+            case .interface(let name): "\"\(name)\""
+            case .address(let address): "\(address)"
+            case .payload(let address): "0x\(address.bytes.hexadecimal)"
+            case .mac(let address): "\(address)"
+            case .transport(let transport): transport.rawValue
+            case .port(let port): "\(port)"
+            }
+        }
+    }
+
+    enum Value: Hashable, Sendable {
+        case counter(String)
+        case goto(chain: String)
+        case fields([Field])
+    }
+
     let family: FirewallContents.Family
     let set: String
-    let key: String
+    let key: [Field]
     /// Nil in a set.
-    var value: String?
+    var value: Value?
 
     /// In nft's syntax.
-    var text: String { value.map { "\(key) : \($0)" } ?? key }
+    var text: String {
+        switch value {
+        case nil: Self.text(key)
+        case .counter(let name): "\(Self.text(key)) : \"\(name)\""
+        case .goto(let chain): "\(Self.text(key)) : goto \(chain)"
+        case .fields(let fields): "\(Self.text(key)) : \(Self.text(fields))"
+        }
+    }
+
+    private static func text(_ fields: [Field]) -> String { fields.map(\.text).joined(separator: " . ") }
 }
 
 extension FirewallPlan.Machine {
@@ -24,22 +62,23 @@ extension FirewallPlan {
         Set(
             ports.flatMap { published in
                 let (port, target) = (published.port, published.target)
-                let (version, wildcard) = target.isVersion6 ? ("6", "::") : ("4", "0.0.0.0")
-                let (bind, transport) = (port.bind?.description ?? "127.0.0.1", port.transport.rawValue)
-                let (set, address) = bind == wildcard ? ("any", "") : ("bound", "\(bind) . ")
+                let version = target.isVersion6 ? "6" : "4"
+                let transport = FirewallElement.Field.transport(port.transport)
+                let bound: [FirewallElement.Field] = port.isOnEveryAddress ? [] : [.address(port.place)]
                 return [
                     FirewallElement(
-                        family: .routed, set: set + version, key: "\(address)\(transport) . \(port.hostPort)",
-                        value: "\(target) . \(port.guestPort)"),
+                        family: .routed, set: (bound.isEmpty ? "any" : "bound") + version,
+                        key: bound + [transport, .port(port.hostPort)],
+                        value: .fields([.address(target), .port(port.guestPort)])),
                     FirewallElement(
                         family: .routed, set: "published" + version,
-                        key: "\(target) . \(transport) . \(port.guestPort)"),
+                        key: [.address(target), transport, .port(port.guestPort)]),
                 ]
             }
                 + (clusterPorts?.backends ?? []).map {
                     FirewallElement(
                         family: .routed, set: $0.address.isVersion6 ? "published6" : "published4",
-                        key: "\($0.address) . \($0.port.transport.rawValue) . \($0.port.guestPort)")
+                        key: [.address($0.address), .transport($0.port.transport), .port($0.port.guestPort)])
                 }
         ).union(PortRoutes(self).reservations)
     }
@@ -47,7 +86,7 @@ extension FirewallPlan {
     private func hostAccess(of machine: Machine) -> [FirewallElement] {
         guard machine.interface.reachesHost else { return [] }
         return addresses(machine).map {
-            FirewallElement(family: .routed, set: $0.isVersion6 ? "to_host6" : "to_host4", key: "\($0)")
+            FirewallElement(family: .routed, set: $0.isVersion6 ? "to_host6" : "to_host4", key: [.address($0)])
         }
     }
 
@@ -55,33 +94,43 @@ extension FirewallPlan {
         guard let chain = machine.policy.divertChain else { return [] }
         return addresses(machine).map {
             FirewallElement(
-                family: .routed, set: $0.isVersion6 ? "divert6" : "divert4", key: "\($0)", value: "goto \(chain)")
+                family: .routed, set: $0.isVersion6 ? "divert6" : "divert4", key: [.address($0)],
+                value: .goto(chain: chain))
         }
     }
 
     private func isolation(of machine: Machine) -> [FirewallElement] {
         guard machine.interface.isIsolated else { return [] }
         return addresses(machine).map {
-            FirewallElement(family: .routed, set: $0.isVersion6 ? "isolated6" : "isolated4", key: "\($0)")
-        } + [FirewallElement(family: .bridged, set: "isolated", key: "\"\(machine.tap)\"")]
+            FirewallElement(family: .routed, set: $0.isVersion6 ? "isolated6" : "isolated4", key: [.address($0)])
+        } + [FirewallElement(family: .bridged, set: "isolated", key: [.interface(machine.tap)])]
     }
 
     /// An interface's elements, except those of published ports and rate limits.
     func elements(of machine: Machine) -> [FirewallElement] {
-        let (interface, tap) = (machine.interface, "\"\(machine.tap)\"")
-        let routed = addresses(machine).flatMap { address in
-            let (version, key) = (address.isVersion6 ? "6" : "4", "\"\(machine.bridge)\" . \(address)")
-            return [("denied", "\"\(machine.counter(.routed))\""), ("egress", "goto \(machine.policy.chain)")].map {
-                FirewallElement(family: .routed, set: $0 + version, key: key, value: $1)
-            }
-        }
-        var own = [("own_mac", "\(interface.mac)"), ("own4", "\(interface.address)")]
-        for case let address? in [IPv6Address.linkLocal(interface.mac), interface.address6] {
-            own += [("own6", "\(address)"), ("targets6", "0x\(address.bytes.hexadecimal)")]
-        }
-        return routed + isolation(of: machine) + hostAccess(of: machine) + diversion(of: machine)
-            + own.map { FirewallElement(family: .bridged, set: $0, key: "\(tap) . \($1)") } + [
-                FirewallElement(family: .bridged, set: "forgers", key: tap, value: "\"\(machine.counter(.bridged))\"")
+        let interface = machine.interface
+        let tap = FirewallElement.Field.interface(machine.tap)
+        var elements: [FirewallElement] = []
+        for address in addresses(machine) {
+            let version = address.isVersion6 ? "6" : "4"
+            let key: [FirewallElement.Field] = [.interface(machine.bridge), .address(address)]
+            elements += [
+                FirewallElement(
+                    family: .routed, set: "denied" + version, key: key, value: .counter(machine.counter(.routed))),
+                FirewallElement(
+                    family: .routed, set: "egress" + version, key: key, value: .goto(chain: machine.policy.chain)),
             ]
+        }
+        var own: [(String, FirewallElement.Field)] = [
+            ("own_mac", .mac(interface.mac)), ("own4", .address(.v4(interface.address))),
+        ]
+        for case let address? in [IPv6Address.linkLocal(interface.mac), interface.address6] {
+            own += [("own6", .address(.v6(address))), ("targets6", .payload(address))]
+        }
+        elements += isolation(of: machine) + hostAccess(of: machine) + diversion(of: machine)
+        elements += own.map { FirewallElement(family: .bridged, set: $0, key: [tap, $1]) }
+        elements.append(
+            FirewallElement(family: .bridged, set: "forgers", key: [tap], value: .counter(machine.counter(.bridged))))
+        return elements
     }
 }

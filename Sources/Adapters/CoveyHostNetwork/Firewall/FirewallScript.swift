@@ -34,7 +34,7 @@ struct FirewallScript {
     private init(plan: FirewallPlan, contents: FirewallContents) {
         self.plan = plan
         self.contents = contents
-        let all = plan.machines.flatMap(plan.elements) + plan.portElements.sorted { $0.key < $1.key }
+        let all = plan.machines.flatMap(plan.elements) + plan.portElements.sorted { $0.text < $1.text }
         elements = Dictionary(grouping: all, by: \.set).mapValues { $0.map(\.text) }
     }
 

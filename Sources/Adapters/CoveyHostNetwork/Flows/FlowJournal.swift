@@ -34,7 +34,7 @@ struct FlowJournal: Sendable {
         } else {
             let all = history.entries
             try makeFolder(folder)
-            try writeFileAtomically(path, try Self.lines(all))
+            try writeFileAtomically(path, try Self.lines(all), .volatile)
             room = all.count + FlowHistory.answerLimit
         }
     }

@@ -103,10 +103,11 @@ struct HostLinks: ~Copyable {
         if let existing = tap.existing {
             let name = tap.needsName ? freeName() : existing.name
             if tap.needsName { try rename(existing.index, from: existing.name, to: name) }
-            if tap.needsOwner { try setOwner(name, owner) }
+            if tap.needsOwner { try setOwner(name, owner, isMultiQueue: existing.isMultiQueue) }
             return name
         }
         let alias = names.alias(tap.interface.key)
+        if tap.interface.isMultiQueue { return try make(alias: alias, owner: owner, isMultiQueue: true) }
         while let next = free.popLast() {
             do throws(SystemError) {
                 try perform(.change(next.index, LinkChange(alias: alias)), next.name)
@@ -121,19 +122,19 @@ struct HostLinks: ~Copyable {
         return try make(alias: alias, owner: owner)
     }
 
-    private func setOwner(_ name: String, _ owner: UInt32) throws {
+    private func setOwner(_ name: String, _ owner: UInt32, isMultiQueue: Bool = false) throws {
         try beforeStep()
-        try TapDevice.setOwner(name, owner)
+        try TapDevice.setOwner(name, owner, isMultiQueue: isMultiQueue)
     }
 
     /// A tap for the pool.
     mutating func makeFree() throws { _ = try make(alias: names.freeAlias, owner: TapDevice.root) }
 
-    private mutating func make(alias: String, owner: UInt32) throws -> String {
+    private mutating func make(alias: String, owner: UInt32, isMultiQueue: Bool = false) throws -> String {
         while true {
             let name = freeName()
             do {
-                try TapDevice.make(name, owner: owner) {
+                try TapDevice.make(name, owner: owner, isMultiQueue: isMultiQueue) {
                     if HostSetting.hasIPv6Tree { try HostSetting("net/ipv6/conf/\(name)/disable_ipv6").set("1") }
                     try perform(.change(name: name, LinkChange(alias: alias)), name)
                     try beforeStep()

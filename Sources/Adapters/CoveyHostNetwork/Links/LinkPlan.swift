@@ -156,7 +156,8 @@ struct LinkPlan: Sendable {
     private static func tap(
         _ interface: HostedInterface, _ network: HostedNetwork, _ its: [HostLink], _ names: HostNames
     ) -> Tap {
-        let existing = its.first { $0.hasCarrier } ?? its.first { names.number($0.name) != nil } ?? its.first
+        let fitting = its.filter { $0.isMultiQueue == interface.isMultiQueue }
+        let existing = its.first { $0.hasCarrier } ?? fitting.first { names.number($0.name) != nil } ?? fitting.first
         return Tap(
             interface: interface, bridge: names.bridge(network.id), mtu: network.spec.mtu, existing: existing,
             needsName: existing.map { names.number($0.name) == nil } ?? false,

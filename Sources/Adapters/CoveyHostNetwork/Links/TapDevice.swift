@@ -11,9 +11,9 @@ enum TapDevice {
     /// Makes a tap that stays, runs `prepare` on it first, and leaves nothing where that fails or we are killed in it.
     ///
     /// Errors: `EBUSY` where the name is taken, `ENOENT` and `ENODEV` where the kernel has no tun.
-    static func make(_ name: String, owner: UInt32, prepare: () throws -> Void) throws {
+    static func make(_ name: String, owner: UInt32, isMultiQueue: Bool = false, prepare: () throws -> Void) throws {
         let tun = try openFile("/dev/net/tun", .readWrite)
-        try check("ioctl TUNSETIFF", name) { covey_attach_tap(tun.raw, name, 1) }
+        try check("ioctl TUNSETIFF", name) { covey_attach_tap(tun.raw, name, 1, isMultiQueue ? 1 : 0) }
         try configure(tun, name) { tap in
             try check("ioctl TUNSETOWNER", name) { covey_set_tap_owner(tap, owner) }
             try prepare()
@@ -22,15 +22,15 @@ enum TapDevice {
     }
 
     /// Opens a tap as a VMM does, with virtio headers. Errors: `EBUSY` where a VMM holds it.
-    static func open(_ name: String) throws(SystemError) -> FileDescriptor {
+    static func open(_ name: String, isMultiQueue: Bool = false) throws(SystemError) -> FileDescriptor {
         let tun = try openFile("/dev/net/tun", .readWrite)
-        try check("ioctl TUNSETIFF", name) { covey_attach_tap(tun.raw, name, 0) }
+        try check("ioctl TUNSETIFF", name) { covey_attach_tap(tun.raw, name, 0, isMultiQueue ? 1 : 0) }
         return tun
     }
 
     /// Changes who may open a tap. Errors: `EBUSY` where a VMM holds it.
-    static func setOwner(_ name: String, _ owner: UInt32) throws {
-        try configure(open(name), name) { tap in
+    static func setOwner(_ name: String, _ owner: UInt32, isMultiQueue: Bool = false) throws {
+        try configure(open(name, isMultiQueue: isMultiQueue), name) { tap in
             try check("ioctl TUNSETOWNER", name) { covey_set_tap_owner(tap, owner) }
         }
     }

@@ -27,6 +27,8 @@ struct HostLink: Hashable, Sendable {
     var owner: UInt32?
     /// Whether it is a tap: a tun device for frames.
     var isTap = false
+    /// Whether a tap can have several queues, which is decided when it is created.
+    var isMultiQueue = false
     /// The source address of a VXLAN device.
     var tunnelSource: [UInt8]?
     /// What it received and sent, as the host sees it.
@@ -74,6 +76,7 @@ struct HostLink: Hashable, Sendable {
             switch attribute.type {
             case LinkAttribute.tunOwner: owner = attribute.integer(as: UInt32.self)
             case LinkAttribute.tunType: isTap = attribute.integer(as: UInt8.self) == 2
+            case LinkAttribute.tunMultiQueue: isMultiQueue = attribute.integer(as: UInt8.self) == 1
             case _: break
             }
         }
@@ -132,6 +135,7 @@ enum LinkAttribute {
     static let data: UInt16 = 2
     static let tunOwner: UInt16 = 1
     static let tunType: UInt16 = 3
+    static let tunMultiQueue: UInt16 = 7
     static let vxlanLocal: UInt16 = 4
     static let vxlanLocal6: UInt16 = 17
     static let bridgeForwardDelay: UInt16 = 1

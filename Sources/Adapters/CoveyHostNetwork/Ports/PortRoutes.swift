@@ -42,9 +42,10 @@ struct PortRoutes: Hashable, Sendable {
         all.filter { $0.key.transport == .udp && !$0.key.address.isLoopback4 }.flatMap { place, route in
             let version = place.address.isVersion6 ? "6" : "4"
             let owners = route.targets.filter { $0.port == place.port }.map {
-                FirewallElement(family: .routed, set: "udp_owners" + version, key: "\($0.address) . \($0.port)")
+                FirewallElement(
+                    family: .routed, set: "udp_owners" + version, key: [.address($0.address), .port($0.port)])
             }
-            return owners + [FirewallElement(family: .routed, set: "udp_ports" + version, key: "\(place.port)")]
+            return owners + [FirewallElement(family: .routed, set: "udp_ports" + version, key: [.port(place.port)])]
         }
     }
 }

@@ -14,7 +14,7 @@ int covey_make_network(void);
 int covey_open_netlink(int protocol);
 
 // TUNSETIFF on an open /dev/net/tun: a tap with virtio headers; exclusive refuses one that exists (EBUSY).
-int covey_attach_tap(int tun, const char *name, int exclusive);
+int covey_attach_tap(int tun, const char *name, int exclusive, int multi_queue);
 
 // TUNSETOWNER and TUNSETPERSIST on an attached tap.
 int covey_set_tap_owner(int tap, uint32_t user);

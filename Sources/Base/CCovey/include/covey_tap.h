@@ -10,4 +10,10 @@ int covey_open_tap(const char *name);
 // Like covey_open_tap, of a new tap that is down and vanishes with its descriptor.
 int covey_open_unplugged_tap(void);
 
+// Like covey_open_tap, of a multi-queue tap; with NULL, like covey_open_unplugged_tap.
+int covey_open_first_queue(const char *name);
+
+// Opens one more queue of the same tap.
+int covey_open_next_queue(int queue);
+
 #endif

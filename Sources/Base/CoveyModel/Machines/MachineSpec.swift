@@ -131,6 +131,8 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     /// Whether the egress proxy shows it certificates of its tenant's CA. A VM of an earlier release, and its copies,
     /// keep the store's CA, which their processes may have loaded.
     @FalseWhenAbsent package var hasTenantCA = false
+    /// Whether ``removeWhenStopped`` waits for its creator to attach to its program.
+    @FalseWhenAbsent package var awaitsAttach = false
     /// Data of the tool that created it, with no effect on the VM.
     package var annotations: [String: String]?
     /// Ports that it claims at its next start, and that are not in ``ports`` until then.
@@ -297,6 +299,8 @@ package struct MachineRequest: Hashable, Sendable {
     package var annotations: [String: String]?
     /// Whether each port that the image exposes is published on a free loopback port.
     package var publishesAll = false
+    /// See ``MachineSpec/awaitsAttach``.
+    package var awaitsAttach = false
 
     /// A request for a VM from an image.
     package init(image: String) { self.image = image }
@@ -346,6 +350,7 @@ extension MachineSpec {
         nested = request.nested
         (cpuLimit, annotations) = (request.cpuLimit, request.annotations)
         (claimsAtStart, forksVolumes) = (request.claimsAtStart, request.forksVolumes)
+        awaitsAttach = request.awaitsAttach && request.removeWhenStopped
         health = request.health
         startAtBoot = request.startAtBoot
         (onHostShutdown, onExpiry) = (request.onHostShutdown, request.onExpiry)

@@ -104,6 +104,7 @@ package struct SpecField: Sendable {
         SpecField("removeWhenStopped", restore: .drops, successor: .drops) {
             $0.removeWhenStopped = blank.removeWhenStopped
         },
+        SpecField("awaitsAttach", restore: .drops, successor: .drops) { $0.awaitsAttach = blank.awaitsAttach },
         SpecField("expiresAt", restore: .drops, successor: .drops) { $0.expiresAt = blank.expiresAt },
         SpecField("pendingTTL", restore: .drops, successor: .drops) { $0.pendingTTL = blank.pendingTTL },
         SpecField("onExpiry", copy: .keeps, restore: .drops, successor: .drops),

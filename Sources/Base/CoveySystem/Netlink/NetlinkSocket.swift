@@ -12,6 +12,7 @@ package struct NetlinkSocket: ~Copyable {
     package enum Family: Int32 {
         case route = 0
         case socketDiagnostics = 4
+        case netfilter = 12
     }
 
     package init(_ family: Family = .route) throws(SystemError) {
@@ -25,6 +26,20 @@ package struct NetlinkSocket: ~Copyable {
             for answer in try receive(subject()) where answer.sequence == number {
                 guard let error = answer.errorNumber else { continue }
                 if error != 0 { throw SystemError("netlink", subject(), errno: error) }
+                return
+            }
+        }
+    }
+
+    /// Sends requests in one datagram, of which only one asks for an acknowledgement. Errors: the first one's errno.
+    package mutating func perform(batch: [NetlinkMessage], _ subject: String) throws(SystemError) {
+        sequence &+= 1
+        let bytes = batch.flatMap { [sequence] in $0.encoded(sequence: sequence) }
+        try check("netlink send", subject) { Glibc.send(descriptor.raw, bytes, bytes.count, 0) }
+        while true {
+            for answer in try receive(subject) where answer.sequence == sequence {
+                guard let error = answer.errorNumber else { continue }
+                if error != 0 { throw SystemError("netlink", subject, errno: error) }
                 return
             }
         }

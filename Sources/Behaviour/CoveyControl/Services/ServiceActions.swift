@@ -13,6 +13,7 @@ struct ServiceActions {
 
     let repositories: Repositories
     let node: NodeID
+    let index: PlacementIndex?
     let state: ServiceState
     private var service: ReplicatedService { state.service }
 
@@ -116,6 +117,16 @@ struct ServiceActions {
     ) {
         let slot = replica.spec.service?.slot
         let outgoing = state.replicas.filter { $0.spec.service?.slot == slot || $0.spec.service?.departure != nil }
+        if let index, let snapshot = try await index.snapshot() {
+            let asked = try await repositories.serviceReplicas.demand(
+                of: replica, outgoing: outgoing, freed: freed, in: snapshot.view)
+            var scheduler = outgoing.isEmpty && freed.isEmpty ? snapshot.scheduler : Scheduler(asked.view)
+            if case .place(let target) = scheduler.schedule(asked.demand),
+                try await index.confirms(target, of: snapshot)
+            {
+                return (target, false)
+            }
+        }
         let asked = try await repositories.serviceReplicas.demand(
             of: replica, outgoing: outgoing, freed: freed, in: repositories.placements.view(from: node))
         var scheduler = Scheduler(asked.view)

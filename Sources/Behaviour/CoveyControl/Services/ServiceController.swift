@@ -25,6 +25,7 @@ package struct ServiceController: Sendable {
 
     private let repositories: Repositories
     private let node: NodeID
+    private let index: PlacementIndex?
     private let clock: StoreClock
     private let logger: Logger
     private var entries: [ServiceID: Entry] = [:]
@@ -32,9 +33,13 @@ package struct ServiceController: Sendable {
     private var timers: [ServiceID: Duration] = [:]
 
     /// - Parameter node: The node that it runs on.
-    package init(_ repositories: Repositories, node: NodeID, clock: StoreClock = StoreClock(), logger: Logger) {
+    package init(
+        _ repositories: Repositories, node: NodeID, index: PlacementIndex? = nil, clock: StoreClock = StoreClock(),
+        logger: Logger
+    ) {
         self.repositories = repositories
         self.node = node
+        self.index = index
         self.clock = clock
         self.logger = logger
     }
@@ -81,7 +86,7 @@ package struct ServiceController: Sendable {
     private func perform(_ actions: [ServiceAction], in state: ServiceState) async throws -> (
         obstacle: String?, pause: Duration?
     ) {
-        let executor = ServiceActions(repositories: repositories, node: node, state: state)
+        let executor = ServiceActions(repositories: repositories, node: node, index: index, state: state)
         var obstacle: String?
         var pauses: [Duration] = []
         var awaitsVolumes = false

@@ -245,11 +245,11 @@ package struct MachineBoot {
 
     /// Looks until something is there. Errors: `ENODEV` when it has not come in time.
     static func awaitThing(_ what: String, _ look: () -> String?) throws(SystemError) -> String {
-        let end = ContinuousClock.now + patience
+        var watch = StallWatch(limit: patience)
         var pause: UInt32 = 500
         while true {
             if let found = look() { return found }
-            guard ContinuousClock.now < end else { throw SystemError("find", what, errno: ENODEV) }
+            guard !watch.hasExpired() else { throw SystemError("find", what, errno: ENODEV) }
             // The machine boots here: its one thread has nothing else to do.
             usleep(pause)
             pause = min(pause * 2, 20_000)

@@ -13,7 +13,7 @@ enum MachineIdentity {
     /// Errors: what could not be written, or took longer than `patience`; nothing of the image's may run then.
     static func renew(_ id: String, patience: Duration = .seconds(60)) throws(CoveyError) {
         do throws(SystemError) {
-            try renewHostKeys(until: .now + patience)
+            try renewHostKeys(patience: patience)
             try removeFile("/var/lib/systemd/random-seed")
             try renewTransientID(id)
             for path in ["/var/lib/dbus/machine-id", "/etc/machine-id"] { try renewMachineID(path, id) }
@@ -40,7 +40,7 @@ enum MachineIdentity {
 
     /// Removes all host keys that the image's own server would show, and makes those anew that are made in a moment where
     /// it has a server.
-    private static func renewHostKeys(until end: ContinuousClock.Instant) throws(SystemError) {
+    private static func renewHostKeys(patience: Duration) throws(SystemError) {
         let names = ((try? listFolder(keyFolder)) ?? []).filter { $0.hasPrefix("ssh_host_") }
         for name in names where name.hasSuffix("_key") || name.hasSuffix("_key.pub") || name.hasSuffix("_key-cert.pub")
         {
@@ -55,7 +55,7 @@ enum MachineIdentity {
                     generator, "-q", "-t", type, "-N", "", "-C", "root", "-f", key,
                 ], environment: ["PATH=\(defaultSearchPath)", "HOME=/root"], rights: .inherited)
             let child = try plan.start()
-            if try !hasSucceeded(child.pid, until: end) {
+            if try !hasSucceeded(child.pid, patience: patience) {
                 agentLog("cannot generate a host key of type \(type)")
             } else {
                 // The agent makes nothing that others may read; this half is for everybody.
@@ -65,13 +65,14 @@ enum MachineIdentity {
     }
 
     /// Waits for a child. Errors: `ETIMEDOUT` where it takes too long; it is ended then.
-    private static func hasSucceeded(_ child: Int32, until end: ContinuousClock.Instant) throws(SystemError) -> Bool {
+    private static func hasSucceeded(_ child: Int32, patience: Duration) throws(SystemError) -> Bool {
         var code: Int32 = 0
         var signal: Int32 = 0
+        var watch = StallWatch(limit: patience)
         while true {
             let reaped = covey_guest_reap(child, &code, &signal)
             if reaped != 0 { return reaped > 0 && code == 0 && signal == 0 }
-            guard ContinuousClock.now < end else {
+            guard !watch.hasExpired() else {
                 _ = kill(child, SIGKILL)
                 _ = covey_await_child(child)
                 throw SystemError("run", generator, errno: ETIMEDOUT)

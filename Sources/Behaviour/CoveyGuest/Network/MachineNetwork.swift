@@ -50,10 +50,10 @@ enum MachineNetwork {
     private static func awaitLinks(
         for network: GuestNetwork, _ socket: RouteSocket
     ) throws(SystemError) -> [RouteLink] {
-        let end = ContinuousClock.now + patience
+        var watch = StallWatch(limit: patience)
         while true {
             if let links = assign(network.interfaces, to: try socket.links()) { return links }
-            guard ContinuousClock.now < end else {
+            guard !watch.hasExpired() else {
                 let known = try socket.links()
                 let missing = network.interfaces.first { interface in !known.contains { $0.mac == interface.mac } }
                 throw SystemError("find", missing.map { "\($0.mac)" } ?? "an interface", errno: ENODEV)

@@ -105,10 +105,10 @@ final class ProgramHold {
     }
 
     private func awaitFrozen() throws(SystemError) {
-        let end = ContinuousClock.now + Self.patience
+        var watch = StallWatch(limit: Self.patience, isBusy: { false })
         for group in try groups() {
             while fileExists(group), !isFrozen(group) {
-                guard ContinuousClock.now < end else { throw SystemError("freeze", group, errno: ETIMEDOUT) }
+                guard !watch.hasExpired() else { throw SystemError("freeze", group, errno: ETIMEDOUT) }
                 // The kernel tells by a file only, and nobody else runs.
                 usleep(500)
             }

@@ -55,15 +55,21 @@ struct Drivers: Sendable {
             driver: record.driver, version: facts.version, accelerator: accelerator, processor: processor)
     }
 
+    /// It is read once, because the kernel asks every CPU.
+    private static let processor = Guarded<String?>(nil)
+
     /// The processor that a guest sees; nil if it is emulated.
     func processor(_ accelerator: Accelerator) async throws -> String? {
         guard accelerator == .kvm else { return nil }
-        return try await node.pool.run {
+        if let known = Self.processor.use({ $0 }) { return known }
+        let read = try await node.pool.run {
             let lines = try readText("/proc/cpuinfo").split(separator: "\n")
             return ["model name", "flags"].compactMap { name in
                 lines.first { $0.hasPrefix(name) }?.split(separator: ":", maxSplits: 1).last.map { String($0) }
             }.joined()
         }
+        Self.processor.use { $0 = read }
+        return read
     }
 }
 

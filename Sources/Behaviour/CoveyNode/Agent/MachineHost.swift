@@ -176,6 +176,10 @@ package struct NodeSettings: Hashable, Sendable {
     package var installsCAAtBoot = true
     /// Additions to the kernel command line of every VM.
     package var kernelArguments: [String] = []
+    /// How many VMs start at once.
+    package var concurrentStarts = Int.max
+    /// For the VMs that boot on QEMU.
+    package var tuning = DeviceTuning()
     /// How many boot templates are kept.
     package var bootTemplates = 0
     /// How long superseded data stays in the trash; zero keeps none.

@@ -23,7 +23,7 @@ package final class NodeAgent: Sendable {
     let shellTurns = Turns<MachineID>()
     /// Notified when a VM gets its worker or is removed.
     let workersChanged = Signal()
-    private let services: NodeServices
+    let services: NodeServices
     private let artifacts: ArtifactController
     private let volumes: VolumeController
     private let snapshots: SnapshotController

@@ -36,11 +36,13 @@ final class NodeServices: Sendable {
     let pausedSources = PausedSources()
     let visits = MachineVisits()
     let early = EarlyOperations()
+    let starts: StartQueue
 
     init(_ host: MachineHost) {
         let repositories = host.repositories
         self.host = host
         node = NodeContext(host)
+        starts = StartQueue(slots: host.settings.concurrentStarts)
         machines = NodeMachines(repositories.machines, on: node.id)
         inventory = NodeInventory(node, host: host)
         recorder = InventoryRecorder(inventory, isInCluster: host.peers != nil)

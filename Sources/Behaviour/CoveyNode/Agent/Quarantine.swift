@@ -168,7 +168,7 @@ struct Quarantine: Sendable {
         switch kind {
         case .process:
             try await supervisor.kill(name)
-            try await withDeadline(.seconds(20), "killing \(name)") {
+            try await withWorkDeadline(.seconds(20), "killing \(name)") {
                 _ = try await supervisor.waitForExit(name)
             }
             try await supervisor.forget(name)

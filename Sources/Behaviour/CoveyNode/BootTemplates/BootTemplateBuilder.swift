@@ -31,7 +31,7 @@ struct BootTemplateBuilder: Sendable {
     /// Removes the guest that a killed daemon left, if there is one.
     func removeGuest() async throws {
         let name = "vm-\(BootTemplateKey.builder)-0"
-        try await withDeadline(.seconds(20), "removing the guest of a boot template") {
+        try await withWorkDeadline(.seconds(20), "removing the guest of a boot template") {
             guard try await supervisor.processes().contains(where: { $0.name == name }) else { return }
             try await supervisor.kill(name)
             _ = try await supervisor.waitForExit(name)
@@ -53,7 +53,9 @@ struct BootTemplateBuilder: Sendable {
             if key.keepsDevices { _ = try openFile(BootTemplateKey.emptyDisk(on: node), [.writeOnly, .create]) }
         }
         let vmm = try await driver.launch(plan)
-        undo.add { try await withDeadline(.seconds(20), "removing the VMM") { try await driver.destroy(vmm.handle) } }
+        undo.add {
+            try await withWorkDeadline(.seconds(20), "removing the VMM") { try await driver.destroy(vmm.handle) }
+        }
         undo.add { await vmm.detach() }
         guard let saving = vmm as? any SavingVMM else { throw CoveyError(.unsupported, "the VMM cannot save a guest") }
         try await vmm.resume()
@@ -73,8 +75,8 @@ struct BootTemplateBuilder: Sendable {
     private func directory(_ id: TemplateID) -> String { "\(node.layout.bootTemplates)/\(id)" }
 
     private func awaitReady(_ log: String, within limit: Duration) async throws {
-        let end = node.clock.uptime() + limit
-        while node.clock.uptime() < end {
+        let start = node.clock.uptime()
+        while WorkClock.remaining(of: limit, after: node.clock.uptime() - start) > .zero {
             let text = try await node.pool.run { fileExists(log) ? try readText(log) : "" }
             // With the line's end, so that no part of it shows on the consoles of the VMs.
             if let start = text.firstRange(of: BootTemplateProtocol.ready), text[start.upperBound...].utf8.contains(10)

@@ -18,6 +18,7 @@ struct BootTemplateKey: Hashable, Codable, Sendable {
     /// Nil without any.
     private let room: ByteCount?
     private let hasBalloon, isNested: Bool
+    private let tuning: DeviceTuning?
     private let kernel, initramfs, tools: String
     private let kernelArguments: [String]
     /// Which disks are read-only, if the guest keeps its devices.
@@ -39,6 +40,7 @@ struct BootTemplateKey: Hashable, Codable, Sendable {
         room = plan.room.bytes > 0 ? plan.room : nil
         (hasBalloon, isNested) = (plan.givesMemoryBack, plan.nestedVirtualization)
         (kernel, initramfs, self.tools, kernelArguments) = (plan.kernel, plan.initramfs, tools, plan.kernelArguments)
+        tuning = plan.tuning
         keptDisks = driver.resetsDevices ? nil : plan.disks.map(\.readOnly)
         files = try Self.versions(plan.kernel, plan.initramfs)
     }
@@ -70,6 +72,7 @@ struct BootTemplateKey: Hashable, Codable, Sendable {
             user: node.instance.bootTemplateUser, slots: slots)
         (plan.givesMemoryBack, plan.memoryPadding, plan.nestedVirtualization) = (hasBalloon, memoryPadding, isNested)
         plan.shareSlots = shares
+        plan.tuning = tuning ?? DeviceTuning()
         plan.room = room ?? ByteCount(0)
         return plan
     }

@@ -28,7 +28,8 @@ struct DefaultTemplates: Sendable {
         var machine = VirtualMachine(metadata: metadata, spec: spec, status: MachineStatus())
         machine.status.shape = MachineShape(spec, slots: driver.slots(with: kernel))
         var plan = LaunchPlan(
-            machine, on: node, generation: 0, accelerator: try await drivers.accelerator(for: machine, on: driver),
+            machine, on: node, driver: driver.name, generation: 0,
+            accelerator: try await drivers.accelerator(for: machine, on: driver),
             kernel: kernel, root: RootDisk(strategy: .qcow2, path: "", format: .qcow2), slot: 0)
         if spec.scratch != nil { plan.disks.append(DiskPlan(path: "", format: .raw, readOnly: false, serial: "")) }
         for mount in spec.volumes {

@@ -45,8 +45,9 @@ final class TemplateStart: ReconcileHook, PoststopHook {
         if state.isServing || state.isPaused || run.age >= vm.settings.readyLimit { templates.noteBooted(vm.id) }
         if state.agentConnectedAt != nil || run.link.session != nil { unproven = nil }
         guard let template = unproven, !state.isPaused, !state.isGoingDown else { return }
-        let due = state.begunAt + state.pausedFor + Self.limit
-        guard vm.clock.uptime() >= due else { return vm.alarms.wake(by: due) }
+        let now = vm.clock.uptime()
+        let left = WorkClock.remaining(of: Self.limit, after: now - state.begunAt - state.pausedFor)
+        guard left == .zero else { return vm.alarms.wake(by: now + left) }
         vm.logger.warning("the guest of a boot template does not respond; booting cold")
         templates.discard(template)
         // Nothing of the workload has run, so this is a start that was interrupted: recovery undoes and repeats it.

@@ -245,7 +245,7 @@ struct CopyGuestLauncher: Sendable {
     private func powerOff(
         _ session: any GuestSession, _ handle: MachineHandle, within limit: Duration
     ) async throws {
-        try await withDeadline(limit, "unmounting the disks of the stopped VM") {
+        try await withWorkDeadline(limit, "unmounting the disks of the stopped VM") {
             try await session.shutdown(.powerOff, grace: .seconds(2))
             guard case .known(.exited(0)) = try await supervisor.waitForExit(handle.processName) else {
                 throw CoveyError(
@@ -270,7 +270,7 @@ struct CopyGuestLauncher: Sendable {
         case .handle(let handle):
             if try await shares.kernels.leave(handle) { break }
             let driver = try drivers.named(handle.driver)
-            try await withDeadline(.seconds(20), "removing the VMM") { try await driver.destroy(handle) }
+            try await withWorkDeadline(.seconds(20), "removing the VMM") { try await driver.destroy(handle) }
         }
         try await shares.stop(id, generation)
         try await disks.release(at: node.layout.disk(id))

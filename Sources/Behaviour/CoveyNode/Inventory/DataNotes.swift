@@ -52,14 +52,17 @@ final class DataNotes: Sendable {
         return (try? JSONDecoder().decode(DataNote.self, from: Data(bytes))) ?? DataNote()
     }
 
-    /// Writes durably, and only if something has changed. An empty note is removed.
-    func update(_ kind: DataKind, _ id: String, _ change: (inout DataNote) throws -> Void) throws {
+    /// Writes only if something has changed. An empty note is removed.
+    func update(
+        _ kind: DataKind, _ id: String, _ durability: FileDurability = .durable,
+        _ change: (inout DataNote) throws -> Void
+    ) throws {
         try lock.withLock { _ in
             let old = read(kind, id)
             var new = old
             try change(&new)
             if new == DataNote() { return try removeFile(path(kind, id)) }
-            if new != old { try writeFileAtomically(path(kind, id), Array(try JSONEncoder().encode(new))) }
+            if new != old { try writeFileAtomically(path(kind, id), Array(try JSONEncoder().encode(new)), durability) }
         }
     }
 

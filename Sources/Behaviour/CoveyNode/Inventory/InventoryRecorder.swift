@@ -78,7 +78,9 @@ final class InventoryRecorder: Sendable {
             if record?.owner != node.id, try await !here().contains("\(id)") {
                 try await node.pool.run { [node] in try node.notes.update(kind, "\(id)") { $0 = DataNote() } }
             } else if let record {
-                try await node.pool.run { [node] in try node.notes.update(kind, "\(id)", record.describe) }
+                try await node.pool.run { [node] in
+                    try node.notes.update(kind, "\(id)", record.durability, record.describe)
+                }
                 if record.endsRetention { try await inventory.change { $0.retained.remove("\(id)") } }
             }
         }
@@ -87,6 +89,7 @@ final class InventoryRecorder: Sendable {
     private struct Record: Sendable {
         let owner: NodeID?
         var endsRetention = false
+        var durability = FileDurability.durable
         let describe: @Sendable (inout DataNote) -> Void
     }
 
@@ -96,7 +99,12 @@ final class InventoryRecorder: Sendable {
         case .vm, .replica:
             let machine = try await repositories.machines.get(id)
             if machine.status.node != local { for volume in machine.spec.volumeIDs { note(.volume, volume) } }
-            return Record(owner: machine.status.node) { $0.describe(machine, on: local) }
+            // The next daemon writes it again from the store. Only that another node has had the VM must not be lost.
+            var durability = FileDurability.durable
+            if machine.status.node == local && machine.spec.volumes.isEmpty {
+                durability = machine.spec.removeWhenStopped ? .volatile : .whole
+            }
+            return Record(owner: machine.status.node, durability: durability) { $0.describe(machine, on: local) }
         case .volume:
             let volume = try await repositories.volumes.get(id.retyped())
             return Record(owner: volume.status.node) { note in

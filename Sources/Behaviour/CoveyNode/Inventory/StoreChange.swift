@@ -99,7 +99,7 @@ struct StoreChange {
             if process.end == nil {
                 node.logger.warning("killing a VM after a restore", metadata: ["vm": "\(id)", "reason": "\(reason)"])
                 try await supervisor.kill(process.name)
-                try await withDeadline(RunCleanup.killLimit, "killing \(process.name)") { [supervisor] in
+                try await withWorkDeadline(RunCleanup.killLimit, "killing \(process.name)") { [supervisor] in
                     _ = try await supervisor.waitForExit(process.name)
                 }
             }

@@ -19,7 +19,7 @@ struct Deletion {
 
     func delete(_ machine: VirtualMachine) async throws {
         try await disk.makeRoom(for: .deletion)
-        try await vm.move(to: .deleting)
+        try await vm.store.recordProgress { try $0.move(to: .deleting) }
         try vm.faults.reach("delete.recorded")
         try await copyGuests.abort(vm.id)
         await hooks.cancelJobs()

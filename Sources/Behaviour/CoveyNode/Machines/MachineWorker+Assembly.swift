@@ -62,6 +62,7 @@ extension MachineWorker {
             boot,
             expiry,
             CommandExecHook(vm, channels: channels),
+            AttachWaitHook(vm, channels: channels),
             IdleHook(vm, networks: networks, visits: services.visits),
             schedule,
             EscalationHook(vm: vm, peers: host.peers),
@@ -69,6 +70,7 @@ extension MachineWorker {
             ClusterPortHook(vm: vm),
             DrainHook(vm),
             LeaseHook(vm: vm),
+            StartQueueHook(vm, queue: services.starts),
         ]
         let departure = Departure(vm: vm, channels: channels, layers: layers)
         let secrets: [any MachineHook] = services.secrets.map { [SecretsHook(vm, secrets: $0)] } ?? []

@@ -49,10 +49,12 @@ struct IncomingRun: Sendable {
             machine: machine, restored: nil, hasForeignAddresses: false, undo: UndoList(),
             stopwatch: Stopwatch(vm.clock.uptime),
             plan: LaunchPlan(
-                machine, on: vm.node, generation: generation, accelerator: record.accelerator, kernel: boot.kernel,
+                machine, on: vm.node, driver: record.driver, generation: generation, accelerator: record.accelerator,
+                kernel: boot.kernel,
                 root: root, slot: takeover.slot))
         (launch.plan.disks[1].path, launch.plan.awaitsMigration) = (layout.tools(id), true)
         launch.plan.room = record.room ?? ByteCount(0)
+        launch.plan.tuning = record.tuning ?? DeviceTuning()
         if machine.spec.isHighlyAvailable { try await heartbeat?.fence(.cover(launch.plan.processName)) }
         try await DisksHook(vm: vm, volumes: volumeDisks, copies: ReaderCopies(copies: diskCopies, id: id)).prestart(
             &launch)
@@ -93,7 +95,7 @@ struct IncomingRun: Sendable {
         let (layout, id) = (vm.layout, vm.id)
         let handle = MachineHandle(derivedFor: id, run.generation, on: vm.node, driver: .qemu)
         let driver = try drivers.named(handle.driver)
-        try await withDeadline(RunCleanup.killLimit, "removing the VMM") { try await driver.destroy(handle) }
+        try await withWorkDeadline(RunCleanup.killLimit, "removing the VMM") { try await driver.destroy(handle) }
         try await heartbeat?.fence(.release(handle.processName))
         await networks.release(id)
         try await vm.pool.run { try removeTree(layout.runFolder(id, run.generation)) }

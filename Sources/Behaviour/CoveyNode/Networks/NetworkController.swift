@@ -39,6 +39,7 @@ actor NetworkController {
     private var backends = BackendSelection()
     /// Machines whose guests still have the addresses of the one that they were copied from.
     private var apartMachines: Set<MachineID> = []
+    private var multiQueue: [MachineID: Bool] = [:]
     /// Whether it is known which machines have a run: before that nothing may be taken away.
     private var isSettled = false { didSet { generationsChanged.notify() } }
     /// What the host could not carry.
@@ -84,7 +85,9 @@ actor NetworkController {
     ///
     /// Errors: ``ErrorCode/notFound`` for a network that is gone, ``ErrorCode/conflict`` for a port that somebody has,
     /// and what the host says.
-    func attach(_ machine: VirtualMachine, for user: UInt32, isApart: Bool) async throws -> [InterfacePlan] {
+    func attach(_ machine: VirtualMachine, for user: UInt32, isApart: Bool, isMultiQueue: Bool = false) async throws
+        -> [InterfacePlan]
+    {
         let id = machine.metadata.id
         guard !machine.spec.networks.isEmpty else { return [] }
         for attachment in machine.spec.networks {
@@ -101,6 +104,7 @@ actor NetworkController {
         carried[id] = interfaces
         updateDNS(of: id)
         if isApart { apartMachines.insert(id) } else { apartMachines.remove(id) }
+        multiQueue[id] = isMultiQueue
         changes += 1
         do {
             try await settle()
@@ -148,6 +152,7 @@ actor NetworkController {
         }
         updateDNS(of: id)
         apartMachines.remove(id)
+        multiQueue[id] = nil
         guard state != held else { return }
         changes += 1
         await settleOrSay()
@@ -183,7 +188,7 @@ actor NetworkController {
     /// Waits until the firewall, ports and DNS reflect a generation of a VM or network. One that this node does not have
     /// needs no wait. Errors: ``ErrorCode/deadline``, and the host's.
     func waitUntilApplied(_ id: String, generation: Int64) async throws {
-        _ = try await generationsChanged.wait(Self.limit, "applying the network change") {
+        _ = try await generationsChanged.wait(Self.limit, "applying the network change", clock: WorkClock()) {
             await self.hasSeen(id, generation) ? true : nil
         }
         try await settle()
@@ -398,6 +403,7 @@ actor NetworkController {
                 interfaces.map { interface in
                     var interface = interface
                     interface.isApart = apartMachines.contains(id)
+                    interface.isMultiQueue = multiQueue[id] == true
                     return interface
                 }
             })
@@ -439,7 +445,7 @@ actor NetworkController {
         if held == nil || !problems.isEmpty { dns.reset() }
         if state != held {
             held = nil
-            let found = try await withDeadline(NetworkController.limit, "configuring host networking") {
+            let found = try await withWorkDeadline(NetworkController.limit, "configuring host networking") {
                 [host, state] in
                 try await host.apply(state)
             }

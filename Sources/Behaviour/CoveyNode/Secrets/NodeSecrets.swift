@@ -148,7 +148,7 @@ final class NodeSecrets: Sendable {
     /// Nil if it cannot be had, which must not stop a VM that does not need it yet.
     private func earlyCertificate(of machine: VirtualMachine) async throws -> String? {
         do {
-            return try await withDeadline(.seconds(10), "reading the egress proxy's CA") { [authorities] in
+            return try await withWorkDeadline(.seconds(10), "reading the egress proxy's CA") { [authorities] in
                 try await authorities.certificate(of: machine.metadata.tenant)
             }
         } catch {

@@ -148,6 +148,9 @@ package final class ExecChannel: Sendable {
     /// Whether somebody follows it.
     var isFollowed: Bool { state.withLock { !$0.followers.isEmpty } }
 
+    /// Whether somebody does, or did.
+    var wasFollowed: Bool { state.withLock { $0.nextFollower > 0 } }
+
     /// Moves the recording, under those who follow it.
     func move(to path: String, isRemovedAtEnd: Bool) async throws {
         try await pool.run { [journal] in try journal.move(to: path, isRemovedAtEnd: isRemovedAtEnd) }
@@ -237,7 +240,7 @@ package final class ExecChannel: Sendable {
     private func stream() async throws -> any GuestExecStream {
         if let stream = try currentStream() { return stream }
         let changes = progress.subscribe()
-        return try await withDeadline(.seconds(hasBegun ? 30 : 600), "reaching exec \(id) in its guest") { [self] in
+        return try await withWorkDeadline(.seconds(hasBegun ? 30 : 600), "reaching exec \(id) in its guest") { [self] in
             if let stream = try currentStream() { return stream }
             for await _ in changes {
                 if let stream = try currentStream() { return stream }

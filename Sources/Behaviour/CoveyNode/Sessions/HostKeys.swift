@@ -27,7 +27,7 @@ struct HostKeys: Sendable {
                 let text = "\(pair.publicLine)\n\(pair.privateText)"
                 try makeFolder(parentFolder(path))
                 let temporary = "\(path).\(UInt32.random(in: .min ... .max)).new"
-                try writeFileAtomically(temporary, Array(text.utf8), mode: 0o600)
+                try writeFileAtomically(temporary, Array(text.utf8), mode: 0o600, .whole)
                 defer { _ = unlink(temporary) }
                 // Of two at once the first one's counts.
                 if Glibc.link(temporary, path) != 0 && errno != EEXIST {

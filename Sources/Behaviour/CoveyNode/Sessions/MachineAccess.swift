@@ -25,7 +25,7 @@ struct MachineAccess: Sendable {
         try await checkAwake()
         if let ready = readySession { return ready }
         let name = try await vm.store.load().metadata.name
-        return try await vm.slot.changes.wait(limit, "reaching the guest agent of vm \(name)") {
+        return try await vm.slot.changes.wait(limit, "reaching the guest agent of vm \(name)", clock: WorkClock()) {
             try await checkRunIsExpected(name)
             return readySession
         }

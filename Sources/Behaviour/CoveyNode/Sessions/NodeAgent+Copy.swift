@@ -20,7 +20,9 @@ extension NodeAgent {
                 for path in paths { try machine.checkIsOnDisk(path) }
                 if try await copyGuests.withSession(of: worker.vm.id, body) { return }
             }
-            try await withDeadline(max(end - .now, .zero), "waiting for vm \(machine.metadata.name) to start or stop") {
+            try await withWorkDeadline(
+                max(end - .now, .zero), "waiting for vm \(machine.metadata.name) to start or stop"
+            ) {
                 for await _ in changes { break }
             }
         }

@@ -136,12 +136,13 @@ extension NodeAgent {
     func runningWorker(_ machine: MachineID) async throws -> MachineAccess {
         if let known = worker(machine), known.vm.slot.state.hasTriedRecovery { return known }
         let (limit, what) = (Duration.seconds(60), "adopting vm \(machine)")
-        let found = try await workersChanged.wait(limit, what) { () async throws -> MachineAccess? in
+        let found = try await workersChanged.wait(limit, what, clock: WorkClock()) {
+            () async throws -> MachineAccess? in
             if self.worker(machine) == nil { _ = try await self.repositories.machines.get(machine) }
             return self.worker(machine)
         }
         if !found.vm.slot.state.hasTriedRecovery { found.vm.post(Reconcile()) }
-        return try await found.vm.slot.changes.wait(limit, what) { () async -> MachineAccess? in
+        return try await found.vm.slot.changes.wait(limit, what, clock: WorkClock()) { () async -> MachineAccess? in
             found.vm.slot.state.hasTriedRecovery ? found : nil
         }
     }

@@ -21,7 +21,7 @@ final class KeeperLink: Sendable {
     /// Returns its output.
     @discardableResult
     func run(_ command: KeeperCommand, within limit: Duration = KeeperLink.limit) async throws -> String {
-        try await withDeadline(limit, "waiting for the shared kernel") {
+        try await withWorkDeadline(limit, "waiting for the shared kernel") {
             try await self.finish(command, as: Self.freshID)
         }
     }
@@ -31,7 +31,7 @@ final class KeeperLink: Sendable {
 
     /// Starts a command that ends the keeper, and so has no result.
     func send(_ command: KeeperCommand) async throws {
-        try await withDeadline(.seconds(10), "waiting for the shared kernel") {
+        try await withWorkDeadline(.seconds(10), "waiting for the shared kernel") {
             _ = try await self.begin(command, as: Self.freshID, in: self.session())
         }
     }

@@ -154,7 +154,7 @@ final class SharedKernel: Sendable {
 
     /// Ends every member, as a power cut would.
     func killVMM() async throws {
-        try await withDeadline(RunCleanup.killLimit, "killing the VMM") {
+        try await withWorkDeadline(RunCleanup.killLimit, "killing the VMM") {
             [supervisor, name = record.handle.processName] in
             try await supervisor.kill(name)
             _ = try await ifFound { try await supervisor.waitForExit(name) }
@@ -200,7 +200,7 @@ final class SharedKernel: Sendable {
     }
 
     private func destroy() async throws {
-        try await withDeadline(RunCleanup.killLimit, "removing the VMM") { [driver, record] in
+        try await withWorkDeadline(RunCleanup.killLimit, "removing the VMM") { [driver, record] in
             try await driver.destroy(record.handle)
         }
         for server in record.devices.compactMap(\.server) { try await supervisor.remove(server.process) }

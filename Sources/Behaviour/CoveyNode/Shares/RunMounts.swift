@@ -21,7 +21,7 @@ struct RunMounts: Hashable, Codable, Sendable {
 
     func write(_ id: MachineID, _ generation: Int64, on node: NodeContext) async throws {
         try await node.pool.run {
-            try writeFileAtomically(Self.path(id, generation, node), Array(try JSONEncoder().encode(self)))
+            try writeFileAtomically(Self.path(id, generation, node), Array(try JSONEncoder().encode(self)), .volatile)
         }
     }
 

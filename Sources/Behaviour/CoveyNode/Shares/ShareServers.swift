@@ -132,7 +132,7 @@ extension ProcessSupervisor {
     func remove(_ name: String) async throws {
         try await kill(name)
         _ = try await ifFound {
-            try await withDeadline(.seconds(10), "killing \(name)") { try await self.waitForExit(name) }
+            try await withWorkDeadline(.seconds(10), "killing \(name)") { try await self.waitForExit(name) }
         }
         try await forget(name)
     }

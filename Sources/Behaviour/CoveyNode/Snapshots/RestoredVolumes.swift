@@ -37,7 +37,7 @@ struct RestoredVolumes: Sendable {
                 try makeFolder(parentFolder(staged))
                 try removeFile(staged)
             }
-            try await withDeadline(SnapshotVolumes.copyLimit, "copying the snapshot's volumes") {
+            try await withWorkDeadline(SnapshotVolumes.copyLimit, "copying the snapshot's volumes") {
                 try await library.duplicate(file, to: staged)
             }
             try await library.install(staged, as: id)

@@ -35,11 +35,12 @@ struct SavedMemory: Sendable {
         record.template = template
         if plan.room.bytes > 0 { record.room = plan.room }
         record.hostKernel = vm.settings.hostKernel
+        if plan.tuning != DeviceTuning() { record.tuning = plan.tuning }
         // A restored store learns the devices of a newer run from here.
         record.shape = machine.status.shape
         if plan.accelerator == .kvm { record.hidesNesting = !plan.nestedVirtualization }
         try await vm.pool.run { [record, boots = plan.state == nil] in
-            try record.write(to: vm.layout.runRecord(vm.id))
+            try record.write(to: vm.layout.runRecord(vm.id), .volatile)
             if boots { try removeFile(vm.layout.tools(vm.id)) }
         }
     }
@@ -82,7 +83,7 @@ struct SavedMemory: Sendable {
         _ target: KeptMemory, _ file: SharedDescriptor, _ record: RunRecord, syncsLater: Bool = false,
         within limit: Duration
     ) async throws -> ByteCount {
-        try await withDeadline(limit, "syncing the VM's memory to disk") {
+        try await withWorkDeadline(limit, "syncing the VM's memory to disk") {
             try await vm.pool.run { try target.finish(file, record, boot: syncsLater ? vm.node.bootID : nil, $0) }
         }
     }

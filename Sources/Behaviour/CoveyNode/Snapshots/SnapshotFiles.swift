@@ -81,7 +81,7 @@ final class SnapshotFiles: Sendable {
     /// Syncs a snapshot's memory, which its VM did not wait for. Idempotent.
     /// Errors: ``ErrorCode/corrupt`` if the host has rebooted since, ``ErrorCode/deadline``.
     func sync(_ template: TemplateID, within limit: Duration) async throws {
-        try await withDeadline(limit, "syncing the VM's memory to disk") { [node, memory = directory(template)] in
+        try await withWorkDeadline(limit, "syncing the VM's memory to disk") { [node, memory = directory(template)] in
             try await node.pool.run { try memory.secure(boot: node.bootID, $0) }
         }
         try node.faults.reach("snapshot.secured")

@@ -42,7 +42,7 @@ struct SnapshotVolumes: Sendable {
         try await writer.storageAllowance(of: machine.metadata.tenant)?
             .check(copies.reduce(0) { $0 + $1.allocated.bytes }, for: "the snapshot")
         try await node.pool.run { try makeFolder(directory) }
-        try await withDeadline(Self.copyLimit, "copying the VM's volumes") {
+        try await withWorkDeadline(Self.copyLimit, "copying the VM's volumes") {
             for copy in copies {
                 try await library.duplicate(try await library.volume(copy.id).path, to: path(copy.id, in: template))
             }

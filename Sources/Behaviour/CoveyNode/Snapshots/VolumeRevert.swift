@@ -94,7 +94,7 @@ struct VolumeRevert: Sendable {
         // A volume could be detached until the start had stored its phase.
         _ = try await vm.store.volumes.revertible(to: snapshot, of: try await vm.store.load())
         try await vm.pool.run { try makeFolder(directory) }
-        try await withDeadline(SnapshotVolumes.copyLimit, "copying the snapshot's volumes") {
+        try await withWorkDeadline(SnapshotVolumes.copyLimit, "copying the snapshot's volumes") {
             for copy in snapshot.status.volumes {
                 try await library.duplicate(
                     snapshots.volumes.path(copy.id, in: id.template), to: "\(directory)/\(copy.id)")

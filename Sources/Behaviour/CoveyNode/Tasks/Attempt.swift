@@ -140,7 +140,7 @@ struct Attempt: Sendable {
         admit: @escaping @Sendable (Int64) throws -> Void
     ) async throws -> Int64 {
         let file = try await vm.pool.run { SharedDescriptor(try openFile(archive, [.writeOnly, .create, .truncate])) }
-        try await withDeadline(.seconds(900), "collecting \(path)") {
+        try await withWorkDeadline(.seconds(900), "collecting \(path)") {
             try await agent.stream(machine, .pack(PackWish(path: path, followsLink: true)), input: { nil }) { piece in
                 guard case .bytes(let bytes) = piece else { return }
                 try await vm.pool.run {

@@ -21,6 +21,8 @@ final class RepositoryCore: Sendable {
     let decodedReservations: DecodeCache
     /// For ``speculate(_:)``.
     let recent: RecentEntries
+    let viewWrites: ViewWrites
+    let commonFeatures: CommonFeatures
 
     private static let attempts = 32
     private static let unknownOutcomes = 5
@@ -30,7 +32,9 @@ final class RepositoryCore: Sendable {
         pause: @escaping @Sendable (_ attempt: Int) async throws -> Void, sharing other: RepositoryCore? = nil
     ) {
         recent = other?.recent ?? RecentEntries(limit: 512 << 10)
-        self.store = other == nil ? RecordingStore(base: store, recent: recent) : store
+        viewWrites = other?.viewWrites ?? ViewWrites()
+        commonFeatures = other?.commonFeatures ?? CommonFeatures()
+        self.store = other == nil ? RecordingStore(base: store, recent: recent, viewWrites: viewWrites) : store
         self.ids = ids
         self.now = now
         self.pause = pause
@@ -43,6 +47,15 @@ final class RepositoryCore: Sendable {
     /// A copy whose writing transactions go through `write`.
     func intercepting(_ write: @escaping @Sendable (Transaction) async throws -> TransactionResult) -> RepositoryCore {
         over(FencedStore(base: store, write: write))
+    }
+
+    /// A copy whose writes are not flushed by themselves: see ``Transaction/isProgress``.
+    var forProgress: RepositoryCore {
+        intercepting { [store] transaction in
+            var progress = transaction
+            progress.isProgress = true
+            return try await store.transact(progress)
+        }
     }
 
     /// A copy on a wrapper of its store.

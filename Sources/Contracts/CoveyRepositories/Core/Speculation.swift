@@ -26,6 +26,7 @@ extension RepositoryCore {
 struct RecordingStore: StoreWrapper {
     let base: any Store
     let recent: RecentEntries
+    let viewWrites: ViewWrites
 
     func get(_ key: StoreKey) async throws -> StoreEntry? {
         let entry = try await base.get(key)
@@ -36,6 +37,7 @@ struct RecordingStore: StoreWrapper {
     func transact(_ transaction: Transaction) async throws -> TransactionResult {
         let result = try await base.transact(transaction)
         for (operation, outcome) in zip(result.succeeded ? transaction.success : transaction.failure, result.results) {
+            if outcome == .put || outcome == .deleted(true) { viewWrites.note(operation.key, at: result.revision) }
             switch operation {
             case .get(let key): if case .got(let entry) = outcome { note(key, entry) }
             case .delete(let key): note(key, nil)

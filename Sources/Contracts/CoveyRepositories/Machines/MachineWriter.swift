@@ -27,6 +27,8 @@ package struct MachineWriter: Sendable {
 
     /// Operations, fenced by this VM's binding.
     package var operations: Operations { Operations(core) }
+    /// The same for changes that a power cut may undo.
+    package var operationProgress: Operations { Operations(fenced.forProgress) }
     /// Snapshots, fenced by this VM's binding.
     package var snapshots: Snapshots { Snapshots(core) }
     /// Volumes, fenced by this VM's binding.
@@ -78,6 +80,15 @@ package struct MachineWriter: Sendable {
         try await kept.replace(on: node) { try await Machines(fenced).updateStatus(id, change: change) }
     }
 
+    /// As ``updateStatus(_:)``, for a change that a power cut may undo: see ``Transaction/isProgress``.
+    ///
+    /// No caller may be told that something is done, and no data may be destroyed, because of such a change alone.
+    @discardableResult
+    package func recordProgress(_ change: @Sendable (inout MachineStatus) throws -> Void) async throws -> VirtualMachine
+    {
+        try await kept.replace(on: node) { try await Machines(fenced.forProgress).updateStatus(id, change: change) }
+    }
+
     /// Changes the spec. `change` may be called several times.
     package func updateSpec(_ change: @Sendable (inout MachineSpec) throws -> Void) async throws {
         _ = try await kept.replace(on: node) {
@@ -91,7 +102,7 @@ package struct MachineWriter: Sendable {
 
     /// Brings the reservation in line with the spec, and releases CPUs and memory if `isAtRest` says so.
     package func updateReservation(isAtRest: @Sendable (VirtualMachine) -> Bool) async throws {
-        try await Reservations(core: core).update(id, on: node, isAtRest: isAtRest)
+        try await Reservations(core: core.forProgress).update(id, on: node, isAtRest: isAtRest)
     }
 
     /// Tells the other nodes the VM's name and addresses.
@@ -118,7 +129,9 @@ package struct MachineWriter: Sendable {
     ///
     /// This write alone is not fenced: the key belongs to the node, which must be able to clean up after losing the VM.
     package func removeRun(_ generation: Int64) async throws {
-        try await unfenced.speculate { try await Runs($0).forget(node, id, generation: generation, finishes: true) }
+        try await unfenced.forProgress.speculate {
+            try await Runs($0).forget(node, id, generation: generation, finishes: true)
+        }
     }
 
     /// Stores that the VM's task is about to start its command; idempotent. Returns when that was first stored.

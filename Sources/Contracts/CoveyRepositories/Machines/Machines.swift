@@ -46,7 +46,7 @@ package struct Machines: ResourceRepository {
     ) async throws -> (machine: VirtualMachine, operation: Operation) {
         var machine = try make(tenant, name, labels, spec, node, ttl)
         machine.status.trace = trace
-        if spec.origin == nil { machine.spec.hasTenantCA = try await Nodes(core: core).allHave(.tenantCAs) }
+        if spec.origin == nil { machine.spec.hasTenantCA = try await core.commonFeatures.contains(.tenantCAs, core) }
         // What names meant at the time of the first try does not make a repeat another request.
         var asked = requested ?? spec
         asked.imageID = nil
@@ -123,6 +123,10 @@ package struct Machines: ResourceRepository {
             [], to: machine.spec.ports, of: metadata.id, in: metadata.tenant, on: node, &draft)
         try await Reservations(core: core).add(
             Reservation(machine, isRunning: machine.spec.wanted != .stopped), on: node, ledger: ledger, &draft)
+        try addBinding(of: metadata, to: node, &draft)
+    }
+
+    func addBinding(of metadata: Metadata<VirtualMachine>, to node: NodeID, _ draft: inout Draft) throws {
         let binding = BindingRecord(tenant: metadata.tenant, generation: metadata.generation)
         draft.create(KeySpace.binding(node, metadata.id), try BindingRecord.format.encode(binding))
     }

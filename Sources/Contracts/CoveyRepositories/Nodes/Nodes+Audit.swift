@@ -10,7 +10,8 @@ extension Nodes {
 
     /// Does nothing if the node has been removed.
     package func store(_ head: AuditHead, of node: NodeID) async throws {
-        _ = try await core.store.transact(
+        // After a power cut the stored head may be an earlier one, which the log still contains.
+        _ = try await core.forProgress.store.transact(
             Transaction(
                 compares: [.exists(KeySpace.node(node))],
                 success: [.put(KeySpace.auditHead(node), try Self.auditFormat.encode(head))]))

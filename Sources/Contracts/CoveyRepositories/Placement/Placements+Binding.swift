@@ -94,20 +94,21 @@ extension Placements {
         }
     }
 
-    /// The unfinished operations of all VMs without a node, and of those that were deleted without one.
-    package func operations() async throws -> [Operation] {
-        try await Operations(core).indexed(KeySpace.operations(nil)).operations.map(\.resource)
-    }
-
     /// Adds the change of a VM's node to its spec record and to its unfinished operations.
     func assign(_ loaded: inout Loaded<VirtualMachine>, to node: NodeID?, _ draft: inout Draft) async throws {
-        let operations = Operations(core)
-        let unfinished = try await operations.indexed(
+        let unfinished = try await Operations(core).indexed(
             KeySpace.operations(loaded.record.node, target: "\(loaded.record.id)"))
-        guard unfinished.operations.count <= Self.movableOperations else {
+        try assign(&loaded, with: unfinished.operations, to: node, &draft)
+    }
+
+    func assign(
+        _ loaded: inout Loaded<VirtualMachine>, with unfinished: [Loaded<Operation>], to node: NodeID?,
+        _ draft: inout Draft
+    ) throws {
+        guard unfinished.count <= Self.movableOperations else {
             throw CoveyError(.conflict, "vm \(loaded.record.name) has too many unfinished operations", retryable: true)
         }
-        for operation in unfinished.operations { try operations.move(operation, to: node, &draft) }
+        for operation in unfinished { try Operations(core).move(operation, to: node, &draft) }
         loaded.record.node = node
         draft.put(
             loaded.specEntry.key, try VirtualMachine.specFormat.encode(loaded.record, over: loaded.specEntry.value))

@@ -13,15 +13,11 @@ package struct Placements: Sendable {
     ///
     /// - Parameter local: The caller's node, which is present even if the store has no heartbeats.
     package func view(from local: NodeID) async throws -> ClusterView {
-        let nodes = Nodes(core: core)
-        let present = try await nodes.present().subtracting(try await Fencing(core: core).marks().keys)
+        var view = try await nodes(from: local).view
         let held = try await reservations.list(KeySpace.reservations)
-        var view = ClusterView(
-            members: try await nodes.list().items.sorted { $0.metadata.name < $1.metadata.name }.map { node in
-                let id = node.metadata.id
-                return .init(node: node, isPresent: id == local || present.contains(id), reservations: held[id] ?? [])
-            })
-        view.vmsPerNode = try await Tenants(core: core).nodeLimits()
+        for index in view.members.indices {
+            view.members[index].reservations = held[view.members[index].node.metadata.id] ?? []
+        }
         return view
     }
 

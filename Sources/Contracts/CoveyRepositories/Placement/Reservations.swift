@@ -92,6 +92,17 @@ struct Reservations: Sendable {
         try put(reservation, on: node, bound: room.bound, &draft)
     }
 
+    /// Adds several new reservations. Errors: ``ErrorCode/exhausted`` if the node lacks their sum.
+    func add(_ new: [Reservation], on node: NodeID, ledger: Ledger, _ draft: inout Draft) async throws {
+        guard let last = new.last else { return }
+        let room = try await check(new.reduce(.zero) { $0 + $1.resources }, on: node, ledger: ledger)
+        draft.compares += room.compares
+        for reservation in new.dropLast() {
+            draft.put(KeySpace.reservation(node, reservation.machine), try Reservation.format.encode(reservation))
+        }
+        try put(last, on: node, bound: room.bound, &draft)
+    }
+
     /// Adds a reservation without a check.
     func put(_ reservation: Reservation, on node: NodeID, bound: Resources? = nil, _ draft: inout Draft) throws {
         draft.put(KeySpace.reservation(node, reservation.machine), try Reservation.format.encode(reservation))

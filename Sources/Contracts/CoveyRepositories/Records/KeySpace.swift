@@ -251,11 +251,18 @@ enum KeySpace {
 
     /// Percent escapes for all but letters, digits and `._-+:@`.
     static func escaped(_ text: String) -> String {
+        func isPlain(_ byte: UInt8) -> Bool {
+            switch byte {
+            case 48...57, 64...90, 97...122, 43, 45, 46, 58, 95: true
+            case _: false
+            }
+        }
+        if text.utf8.allSatisfy(isPlain) { return text }
         var escaped = ""
         for byte in text.utf8 {
-            switch byte {
-            case 48...57, 64...90, 97...122, 43, 45, 46, 58, 95: escaped.unicodeScalars.append(Unicode.Scalar(byte))
-            case _:
+            if isPlain(byte) {
+                escaped.unicodeScalars.append(Unicode.Scalar(byte))
+            } else {
                 let hex = String(byte, radix: 16, uppercase: true)
                 escaped += "%" + (hex.count == 1 ? "0" : "") + hex
             }

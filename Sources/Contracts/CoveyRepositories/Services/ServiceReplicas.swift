@@ -79,7 +79,7 @@ package struct ServiceReplicas: Sendable {
         let outgoingIDs = Set(outgoing.filter { $0.spec.obstacleToOverlap == nil }.map(\.metadata.id))
         let freedIDs = Set(freed.map(\.metadata.id))
         var view = view
-        for index in view.members.indices {
+        for index in view.members.indices where !outgoingIDs.isEmpty || !freedIDs.isEmpty {
             view.members[index].reservations = view.members[index].reservations.compactMap { held in
                 var reservation = held
                 if outgoingIDs.contains(held.machine) { reservation.placement?.spread = [] }

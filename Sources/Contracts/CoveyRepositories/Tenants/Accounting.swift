@@ -91,11 +91,11 @@ final class Accounting: Sendable {
     private func commit(
         _ transaction: Transaction, _ extra: Draft, of tenant: String, unless refusal: CoveyError? = nil
     ) async throws -> TransactionResult? {
-        var result = try await store.transact(
-            Transaction(
-                compares: transaction.compares + extra.compares,
-                success: refusal == nil ? transaction.success + extra.operations : [],
-                failure: transaction.failure + extra.compares.map { .get($0.key) }))
+        var charged = transaction
+        charged.compares += extra.compares
+        charged.success = refusal == nil ? transaction.success + extra.operations : []
+        charged.failure += extra.compares.map { .get($0.key) }
+        var result = try await store.transact(charged)
         if result.succeeded {
             if let refusal { throw refusal }
             result.results.removeLast(extra.operations.count)

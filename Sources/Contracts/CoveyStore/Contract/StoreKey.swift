@@ -1,3 +1,5 @@
+internal import Glibc
+
 /// A key of the store, or the beginning of keys: UTF-8 text, compared and ordered by its bytes.
 package struct StoreKey: Sendable, CustomStringConvertible, ExpressibleByStringInterpolation {
     /// The text.
@@ -27,7 +29,19 @@ package struct StoreKey: Sendable, CustomStringConvertible, ExpressibleByStringI
 
     /// Whether it begins with a prefix; every key begins with the empty one.
     package func hasPrefix(_ prefix: StoreKey) -> Bool {
-        text.utf8.starts(with: prefix.text.utf8)
+        count >= prefix.count && compareCommonLength(to: prefix) == 0
+    }
+
+    /// As `memcmp`, over the length of the shorter key.
+    fileprivate func compareCommonLength(to other: StoreKey) -> Int32 {
+        var left = text
+        var right = other.text
+        return left.withUTF8 { left in
+            right.withUTF8 { right in
+                guard let first = left.baseAddress, let second = right.baseAddress else { return 0 }
+                return memcmp(first, second, min(left.count, right.count))
+            }
+        }
     }
 
     /// The first bytes after all keys that begin with this one. Nil where there is no end: for the empty prefix.
@@ -42,11 +56,12 @@ package struct StoreKey: Sendable, CustomStringConvertible, ExpressibleByStringI
 
 extension StoreKey: Hashable, Comparable {
     package static func == (left: StoreKey, right: StoreKey) -> Bool {
-        left.text.utf8.elementsEqual(right.text.utf8)
+        left.count == right.count && left.compareCommonLength(to: right) == 0
     }
 
     package static func < (left: StoreKey, right: StoreKey) -> Bool {
-        left.text.utf8.lexicographicallyPrecedes(right.text.utf8)
+        let order = left.compareCommonLength(to: right)
+        return order == 0 ? left.count < right.count : order < 0
     }
 
     package func hash(into hasher: inout Hasher) {

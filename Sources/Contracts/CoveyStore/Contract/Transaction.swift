@@ -47,6 +47,11 @@ package struct Transaction: Hashable, Sendable {
     package var success: [StoreOperation]
     /// What is done otherwise.
     package var failure: [StoreOperation]
+    /// Whether it only records progress, which a store need not flush before it answers.
+    ///
+    /// It survives the death of the process. A power cut may undo it, but only together with all later transactions, so
+    /// it is durable once a later one is.
+    package var isProgress = false
 
     /// Makes a transaction.
     package init(

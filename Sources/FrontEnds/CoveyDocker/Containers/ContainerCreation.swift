@@ -40,7 +40,7 @@ struct ContainerCreation {
         let id = created.subject.metadata.id
         if request.vm.runtime?.dockerSocket != nil { call.server.guests.serve(id) }
         do {
-            let machine = try await withDeadline(.seconds(120), "creating the container") { [client] in
+            let machine = try await withWorkDeadline(.seconds(120), "creating the container") { [client] in
                 try await client.operations.complete(created)
             }
             if let warning = try await warning(aboutPortsOf: machine) { request.warnings.append(warning) }

@@ -208,6 +208,7 @@ extension Covey_V1_CreateVirtualMachineRequest {
         noStart = model.noStart
         cold = model.cold
         ttlFromStart = model.ttlFromStart
+        awaitsAttach = model.awaitsAttach
         publishAll = model.publishesAll
         if let description = model.description { description_p = description }
         protected = model.protected
@@ -265,6 +266,7 @@ extension MachineRequest {
         noStart = message.noStart
         cold = message.cold
         ttlFromStart = message.ttlFromStart
+        awaitsAttach = message.awaitsAttach
         publishesAll = message.publishAll
         if message.hasDescription_p { description = message.description_p }
         protected = message.protected

@@ -2835,6 +2835,13 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
     set {_uniqueStorage()._ttlFromStart = newValue}
   }
 
+  /// With `remove_when_stopped`: the caller will attach to the program. If that exits first, the VM is kept until the caller
+  /// has attached, or until a minute after its start.
+  package var awaitsAttach: Bool {
+    get {_storage._awaitsAttach}
+    set {_uniqueStorage()._awaitsAttach = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -7250,7 +7257,7 @@ nonisolated extension Covey_V1_VirtualMachineMutation: SwiftProtobuf.Message, Sw
 
 nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{3}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0\u{2}d\u{1}cold\0\u{2}\u{a}nested\0\u{2}\u{a}command\0\u{1}pull\0\u{3}create_volumes\0\u{3}import_kernel\0\u{4}\u{7}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}publish_all\0\u{4}\u{6}on_expiry\0\u{4}\u{1e}ttl_from_start\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{3}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0\u{2}d\u{1}cold\0\u{2}\u{a}nested\0\u{2}\u{a}command\0\u{1}pull\0\u{3}create_volumes\0\u{3}import_kernel\0\u{4}\u{7}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}publish_all\0\u{4}\u{6}on_expiry\0\u{4}\u{1e}ttl_from_start\0\u{4}\u{a}awaits_attach\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -7308,6 +7315,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
     var _onExpiry: Covey_V1_ExpiryAction = .unspecified
     var _importKernel: Bool = false
     var _ttlFromStart: Bool = false
+    var _awaitsAttach: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -7373,6 +7381,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       _onExpiry = source._onExpiry
       _importKernel = source._importKernel
       _ttlFromStart = source._ttlFromStart
+      _awaitsAttach = source._awaitsAttach
     }
   }
 
@@ -7446,6 +7455,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         case 534: try { try decoder.decodeSingularBoolField(value: &_storage._publishAll) }()
         case 540: try { try decoder.decodeSingularEnumField(value: &_storage._onExpiry) }()
         case 570: try { try decoder.decodeSingularBoolField(value: &_storage._ttlFromStart) }()
+        case 580: try { try decoder.decodeSingularBoolField(value: &_storage._awaitsAttach) }()
         default: break
         }
       }
@@ -7623,6 +7633,9 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       if _storage._ttlFromStart != false {
         try visitor.visitSingularBoolField(value: _storage._ttlFromStart, fieldNumber: 570)
       }
+      if _storage._awaitsAttach != false {
+        try visitor.visitSingularBoolField(value: _storage._awaitsAttach, fieldNumber: 580)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -7687,6 +7700,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         if _storage._onExpiry != rhs_storage._onExpiry {return false}
         if _storage._importKernel != rhs_storage._importKernel {return false}
         if _storage._ttlFromStart != rhs_storage._ttlFromStart {return false}
+        if _storage._awaitsAttach != rhs_storage._awaitsAttach {return false}
         return true
       }
       if !storagesAreEqual {return false}

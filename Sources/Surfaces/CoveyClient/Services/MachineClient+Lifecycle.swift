@@ -9,7 +9,7 @@ extension MachineClient {
     package func inTurn<T: Sendable>(_ id: MachineID, _ request: @escaping @Sendable () async throws -> T) async throws
         -> T
     {
-        try await withDeadline(.seconds(300), "waiting for other forks of the VM") {
+        try await withWorkDeadline(.seconds(300), "waiting for other forks of the VM") {
             while true {
                 do { return try await request() } catch let error as CoveyError
                     where error.code == .conflict && error.retryable

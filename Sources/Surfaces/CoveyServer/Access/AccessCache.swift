@@ -43,7 +43,7 @@ final class AccessCache: Sendable {
 
     private func read() async throws -> AccessState {
         do {
-            let state = try await withDeadline(.seconds(3), "reading the access rules") { [access, last] in
+            let state = try await withWorkDeadline(.seconds(3), "reading the access rules") { [access, last] in
                 try await access.state(since: last)
             }
             known.withLock { $0 = state }

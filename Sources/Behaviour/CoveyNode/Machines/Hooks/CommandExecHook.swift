@@ -1,5 +1,6 @@
 internal import CoveyModel
 internal import CoveyRepositories
+internal import CoveySystem
 
 /// Deletes a VM from a pool that was claimed with `--rm` once its command has exited, whatever became of the client.
 final class CommandExecHook: MessageHook, ReconcileHook {
@@ -33,10 +34,11 @@ final class CommandExecHook: MessageHook, ReconcileHook {
         let (channel, now) = (channels.channels(vm.id).first { $0.id == awaited }, vm.clock.uptime())
         let isOver = hasExited || channel?.exitCode != nil
         // Nothing announces the start of an exec, or its loss with the guest agent.
+        let linger = now + WorkClock.stretched(Self.linger)
         let due =
             isOver
-            ? min(self.due ?? now + Self.linger, now + Self.linger)
-            : (channel == nil ? self.due : nil) ?? now + Self.patience
+            ? min(self.due ?? linger, linger)
+            : (channel == nil ? self.due : nil) ?? now + WorkClock.stretched(Self.patience)
         self.due = due
         guard now >= due else { return vm.alarms.wake(by: due) }
         try await vm.store.updateSpec { if $0.markDeleted(because: .finished) { $0.wanted = .stopped } }

@@ -144,7 +144,7 @@ final class HealthHook: RunObserver, MessageHook, PreplanHook, ReconcileHook {
 
     private static func ping(_ session: (any GuestSession)?, within limit: Duration) async -> Bool {
         guard let session else { return false }
-        do { try await withDeadline(limit, "pinging the guest agent") { try await session.ping() } } catch {
+        do { try await withWorkDeadline(limit, "pinging the guest agent") { try await session.ping() } } catch {
             return false
         }
         return true

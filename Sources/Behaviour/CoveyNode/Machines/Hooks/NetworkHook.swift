@@ -31,7 +31,8 @@ final class NetworkHook: PrestartHook, GuestConfigurationHook, PoststopHook, Pla
 
     func prestart(_ launch: inout Launch) async throws {
         launch.plan.interfaces = try await networks.attach(
-            launch.machine, for: launch.plan.user, isApart: launch.hasForeignAddresses)
+            launch.machine, for: launch.plan.user, isApart: launch.hasForeignAddresses,
+            isMultiQueue: launch.plan.isMultiQueue)
         launch.undo.add { [networks, id = vm.id] in await networks.release(id) }
         if !launch.plan.interfaces.isEmpty { launch.stopwatch.lap("network") }
         try vm.faults.reach("start.network")

@@ -1,5 +1,6 @@
 internal import CoveyModel
 internal import CoveyRepositories
+internal import CoveySystem
 
 /// Tracks a VM's unfinished operations, and derives their state from the VM's.
 final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
@@ -71,7 +72,7 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
             if verdict == nil
                 && (operation.status.state == .pending || stages.map { $0 != operation.status.stages } == true)
             {
-                try await update(operation) { status in
+                try await update(operation, in: vm.store.operationProgress) { status in
                     status.state = .running
                     status.stages = stages ?? status.stages
                 }
@@ -240,9 +241,11 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
     private func timeoutVerdict() -> Verdict? {
         guard let run, !run.isPaused else { return nil }
         // An adopted run gets the whole timeout again.
-        let due = run.begunAt + run.pausedFor + vm.settings.readyLimit
-        guard vm.clock.uptime() > due else {
-            vm.alarms.wake(by: due + .milliseconds(1))
+        let now = vm.clock.uptime()
+        let left = WorkClock.remaining(
+            of: vm.settings.readyLimit + .milliseconds(1), after: now - run.begunAt - run.pausedFor)
+        guard left == .zero else {
+            vm.alarms.wake(by: now + left)
             return nil
         }
         if run.isServing {
@@ -261,10 +264,11 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
     }
 
     private func update(
-        _ operation: Operation, _ change: @Sendable (inout OperationStatus) throws -> Void
+        _ operation: Operation, in records: Operations? = nil,
+        _ change: @Sendable (inout OperationStatus) throws -> Void
     ) async throws {
         do {
-            let updated = try await vm.store.operations.updateStatus(operation.metadata.id, change: change)
+            let updated = try await (records ?? vm.store.operations).updateStatus(operation.metadata.id, change: change)
             if operations[updated.metadata.id] != nil { operations[updated.metadata.id] = updated }
         } catch let error as CoveyError where error.code == .conflict || error.code == .notFound {
             // It is final already, or was pruned.
@@ -290,7 +294,11 @@ extension Operation {
             return (0...current).map {
                 OperationStage(name: names[$0], state: isOver || $0 < current ? .done : .running)
             }
-        case .createMachine, .startMachine, .restartMachine, .stopMachine, .killMachine, .deleteMachine, .pauseMachine,
+        case .createMachine, .startMachine, .restartMachine:
+            let isQueued = machine.status.queuedStart != nil
+            guard !isOver, isQueued || !status.stages.isEmpty else { return nil }
+            return [OperationStage(name: "queue", state: isQueued ? .running : .done)]
+        case .stopMachine, .killMachine, .deleteMachine, .pauseMachine,
             .resumeMachine, .suspendMachine, .buildImage, .deleteImage, .importKernel, .deleteKernel, .createVolume,
             .resizeVolume, .deleteVolume, .deleteSnapshot, .backUpMachine, .backUpStack:
             return nil

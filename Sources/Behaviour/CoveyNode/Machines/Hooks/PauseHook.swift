@@ -43,7 +43,7 @@ final class PauseHook: ReconcileHook {
                 if machine.spec.kernelSharing != nil { await freeze(run) }
                 await flush(run)
             }
-            try await withDeadline(limit, "pausing the VM") { try await vmm.pause() }
+            try await withWorkDeadline(limit, "pausing the VM") { try await vmm.pause() }
         } catch let error where !error.stopsWorker {
             let problem = CoveyError.wrapping(error)
             vm.logger.warning("pause failed", metadata: ["error": "\(problem)"])
@@ -83,7 +83,7 @@ final class PauseHook: ReconcileHook {
     func resume(_ machine: VirtualMachine) async throws {
         guard let run = vm.run else { return }
         let now = vm.clock.uptime()
-        try await withDeadline(Self.limit, "resuming the VM") { try await run.vmm.resume() }
+        try await withWorkDeadline(Self.limit, "resuming the VM") { try await run.vmm.resume() }
         run.setPaused(false)
         // A VM taken from a pool runs for the first time, so its start timeout begins now.
         if run.state.cpusStartedAt == nil, machine.status.needsIdentity { run.note(.cpusStarted(at: now)) }
@@ -102,7 +102,7 @@ final class PauseHook: ReconcileHook {
             clockUpdate?.cancel()
             clockUpdate = run.spawn { [vm] in
                 do {
-                    try await withDeadline(PauseHook.limit, "setting the guest's clock") {
+                    try await withWorkDeadline(PauseHook.limit, "setting the guest's clock") {
                         try await session.setClock(vm.clock.now())
                     }
                 } catch {

@@ -95,7 +95,7 @@ extension NodeClock {
     func pollGuest(
         _ what: String, longestPause: Duration, _ request: @escaping @Sendable () async throws -> Void
     ) async throws {
-        try await withDeadline(.seconds(20), what) {
+        try await withWorkDeadline(.seconds(20), what) {
             var pause = Duration.milliseconds(10)
             while true {
                 do { return try await request() } catch let error as CoveyError where error.code == .unavailable {

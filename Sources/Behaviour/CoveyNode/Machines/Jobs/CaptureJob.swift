@@ -91,7 +91,7 @@ final class CaptureJob: MachineJob {
                 // A VMM cannot save again until it has been resumed, so a paused VM always gets a new one.
                 if !isPaused, try await layers.canBranch(machine) {
                     // A VMM that is paused first keeps its disks open. The save fails unless they are flushed.
-                    try await withDeadline(limit, "pausing the VM") { try await vmm.pause() }
+                    try await withWorkDeadline(limit, "pausing the VM") { try await vmm.pause() }
                     try await vmm.save(to: state, within: limit)
                     try await copyVolumes()
                     _ = try await saved.commit(saved.directory, state, record, syncsLater: true, within: limit)
@@ -127,7 +127,7 @@ final class CaptureJob: MachineJob {
     }
 
     private func waitForAgent(_ run: ActiveRun, _ request: ForkRequest) async throws -> Bool {
-        let left = vm.settings.readyLimit - run.age
+        let left = WorkClock.remaining(of: vm.settings.readyLimit, after: run.age)
         if left > .zero {
             vm.alarms.wake(after: left)
             return false

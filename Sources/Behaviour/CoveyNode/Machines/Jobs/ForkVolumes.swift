@@ -19,7 +19,7 @@ struct ForkVolumes: Sendable {
         guard source.spec.forksVolumes else { return }
         // The guest has run since an interrupted capture made its copies.
         try await vm.store.discardVolumes(of: request.template)
-        try await withDeadline(Self.limit, "copying the VM's volumes") {
+        try await withWorkDeadline(Self.limit, "copying the VM's volumes") {
             for mount in mounts where !mount.readOnly {
                 for name in request.names { try await copy(mount, for: name, request.template) }
             }

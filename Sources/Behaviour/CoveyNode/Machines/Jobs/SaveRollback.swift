@@ -74,7 +74,7 @@ struct SaveRollback {
 
     private func resumeGuest() async throws {
         guard let run = vm.run else { return }
-        try await withDeadline(.seconds(10), "resuming the VM") { try await run.vmm.resume() }
+        try await withWorkDeadline(.seconds(10), "resuming the VM") { try await run.vmm.resume() }
         run.setPaused(false)
         guard let session = run.session, session.hello.abilities.contains(.hold) else { return }
         var request = GuestGoingOn(clock: vm.clock.now(), seed: vm.node.makeSeed())

@@ -53,6 +53,6 @@ extension GuestSession {
     /// Writes the guest's cached data to its disks, so that they are complete without its memory. Older agents cannot.
     func flushIfSupported(within limit: Duration) async throws {
         guard hello.abilities.contains(.flush) else { return }
-        try await withDeadline(limit, "flushing the guest's disks") { try await self.flush(within: limit * 2) }
+        try await withWorkDeadline(limit, "flushing the guest's disks") { try await self.flush(within: limit * 2) }
     }
 }

@@ -138,11 +138,11 @@ struct GuestSetup {
 
 extension GuestSession {
     func freeze(within limit: Duration) async throws {
-        try await withDeadline(limit, "freezing the guest's processes") { try await self.hold() }
+        try await withWorkDeadline(limit, "freezing the guest's processes") { try await self.hold() }
     }
 
     func thaw(_ request: GuestGoingOn, within limit: Duration) async throws {
-        try await withDeadline(limit, "resuming the guest's processes") { try await self.goOn(request) }
+        try await withWorkDeadline(limit, "resuming the guest's processes") { try await self.goOn(request) }
     }
 }
 

@@ -12,10 +12,10 @@ enum HandleFile {
         case unreadable(String)
     }
 
-    static func write(_ handle: MachineHandle, to path: String) throws {
+    static func write(_ handle: MachineHandle, to path: String, _ durability: FileDurability = .durable) throws {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .prettyPrinted]
-        try writeFileAtomically(path, Array(try encoder.encode(handle)))
+        try writeFileAtomically(path, Array(try encoder.encode(handle)), durability)
     }
 
     /// Reads a handle; one of a newer format is unreadable.

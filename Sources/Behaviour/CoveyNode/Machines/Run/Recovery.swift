@@ -71,11 +71,30 @@ struct Recovery {
         if let ended = cleanup.unrecorded, ended.generation == status.runGeneration, !status.phase.holdsNothing {
             return try await cleanup.finish(ended)
         }
+        try await discardHandleOfEarlierBoot(status)
         switch storedHandle {
         case .handle(let handle): try await adopt(handle, machine)
         case .unreadable(let reason): try await quarantineHandle(reason)
         case .none: try await recoverWithoutHandle(machine)
         }
+    }
+
+    /// A handle is not flushed, so a power cut may leave a part of it, or that of an earlier run.
+    private func discardHandleOfEarlierBoot(_ status: MachineStatus) async throws {
+        switch storedHandle {
+        case .none: return
+        case .handle(let handle): if handle.runGeneration >= status.runGeneration { return }
+        case .unreadable: break
+        }
+        guard isFromEarlierBoot(status) else { return }
+        let processes = try await supervisor.processes()
+        if processes.contains(where: { $0.name.hasPrefix("vm-\(vm.id)-") && $0.end == nil }) { return }
+        try await vm.pool.run { [path = vm.layout.handle(vm.id)] in try removeFile(path) }
+    }
+
+    private func isFromEarlierBoot(_ status: MachineStatus) -> Bool {
+        guard let boot = status.bootID, !boot.isEmpty, !vm.node.bootID.isEmpty else { return false }
+        return boot != vm.node.bootID
     }
 
     private func adopt(_ handle: MachineHandle, _ machine: VirtualMachine) async throws {
@@ -108,7 +127,7 @@ struct Recovery {
 
     private func callVMM<T: Sendable>(_ call: @escaping @Sendable () async throws -> T) async throws -> T {
         do {
-            return try await withDeadline(Self.adoptLimit, "adopting the VMM", operation: call)
+            return try await withWorkDeadline(Self.adoptLimit, "adopting the VMM", operation: call)
         } catch {
             try Task.checkCancellation()
             throw VMMFailure(cause: CoveyError.wrapping(error))
@@ -195,7 +214,7 @@ struct Recovery {
         let handle = cleanup.handle(of: machine.status.runGeneration)
         guard let driver = try drivers.named(handle.driver) as? any RecollectingVMMDriver else { return [] }
         do {
-            return try await withDeadline(.seconds(5), "reading the VMM's last events") {
+            return try await withWorkDeadline(.seconds(5), "reading the VMM's last events") {
                 try await driver.lastEvents(handle)
             }
         } catch {
@@ -206,6 +225,9 @@ struct Recovery {
 
     private func recoverWithoutHandle(_ machine: VirtualMachine) async throws {
         switch machine.status.phase {
+        // A power cut may have undone both the handle and the phase that followed.
+        case .starting where isFromEarlierBoot(machine.status):
+            try await finishLost(machine, "vm-\(vm.id)-\(machine.status.runGeneration)")
         // The start was interrupted before the guest's first instruction, so it is undone.
         case .preparing, .starting, .scheduled, .pending: try await cleanup.cleanUp(machine.status.runGeneration)
         case .stopped, .failed, .deleting: break

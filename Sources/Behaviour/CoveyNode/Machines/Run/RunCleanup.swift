@@ -90,7 +90,7 @@ final class RunCleanup {
         let handle = handle(of: generation)
         let driver = try drivers.named(handle.driver)
         if try await !kernels.leave(handle) {
-            try await withDeadline(Self.killLimit, "removing the VMM") { try await driver.destroy(handle) }
+            try await withWorkDeadline(Self.killLimit, "removing the VMM") { try await driver.destroy(handle) }
         }
         for hook in hooks.poststop { try await hook.poststop(handle) }
         let (layout, id) = (vm.layout, vm.id)
@@ -112,7 +112,7 @@ final class RunCleanup {
 
     /// Stores the final phase of a run that has been cleaned up.
     func conclude(setupError: CoveyError? = nil) async throws {
-        let machine = try await vm.store.updateStatus { status in
+        let machine = try await storeEnd { status in
             guard status.phase == .stopping || status.phase == .unknown else { return }
             let failed = [.crashed, .vmmDied, .unhealthy, .startFailed].contains(status.lastEnd)
             try status.move(to: failed ? .failed : .stopped)
@@ -133,7 +133,7 @@ final class RunCleanup {
 
     /// Only the wording of the end depends on it, so a guard that does not respond counts as a no.
     private func isFenced(_ name: String) async -> Bool {
-        let processes = try? await withDeadline(.seconds(5), "listing the guard's processes") { [supervisor] in
+        let processes = try? await withWorkDeadline(.seconds(5), "listing the guard's processes") { [supervisor] in
             try await supervisor.processes()
         }
         return processes?.first { $0.name == name }?.isFenced ?? false
@@ -147,9 +147,9 @@ final class RunCleanup {
         guard !all.isEmpty else { return }
         do {
             // The recorder's own message would arrive after the run is gone.
-            let code = try await withDeadline(.seconds(5), "recording the last output") { await main?.value }
+            let code = try await withWorkDeadline(.seconds(5), "recording the last output") { await main?.value }
             if let code { run.note(.mainExited(code)) }
-            try await withDeadline(.seconds(2), "recording the last output of execs") {
+            try await withWorkDeadline(.seconds(2), "recording the last output of execs") {
                 for recorder in all { _ = await recorder.value }
             }
         } catch {
@@ -164,7 +164,7 @@ final class RunCleanup {
         let layout = vm.layout
         let id = vm.id
         do {
-            try await withDeadline(Self.syncLimit, "syncing the VM's logs") { [pool = vm.pool] in
+            try await withWorkDeadline(Self.syncLimit, "syncing the VM's logs") { [pool = vm.pool] in
                 try await pool.run {
                     try Journal.sync(layout.journal(id, exec: mainExecID))
                     for path in [layout.console(id), layout.logs(id), layout.folder(id)] { try syncIfPresent(path) }
@@ -176,8 +176,18 @@ final class RunCleanup {
         }
     }
 
+    /// The end of a VM that is deleted next becomes durable with that deletion.
+    private func storeEnd(_ change: @Sendable (inout MachineStatus) throws -> Void) async throws -> VirtualMachine {
+        let machine = try await vm.store.current()
+        let spec = machine.spec
+        let isLast =
+            spec.removeWhenStopped && !spec.isProtected && spec.restart == .never && machine.status.suspended == nil
+        return spec.deleting || isLast
+            ? try await vm.store.recordProgress(change) : try await vm.store.updateStatus(change)
+    }
+
     private func record(_ ended: EndedRun) async throws -> VirtualMachine {
-        try await vm.store.updateStatus { [now = vm.clock.now(), stable = vm.settings.stableRun] status in
+        try await storeEnd { [now = vm.clock.now(), stable = vm.settings.stableRun] status in
             try status.move(to: .stopping)
             status.lastEnd = ended.end
             status.endedAt = now

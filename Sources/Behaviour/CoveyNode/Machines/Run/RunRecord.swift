@@ -1,7 +1,7 @@
 package import CoveyModel
 internal import CoveyStorage
 internal import CoveySystem
-internal import CoveyVMM
+package import CoveyVMM
 internal import FoundationEssentials
 
 /// What a run was begun with: whoever goes on with its memory needs the same devices.
@@ -32,6 +32,8 @@ package struct RunRecord: Hashable, Codable, Sendable {
     package var shape: MachineShape?
     /// The part of the spec's memory that is for VMs that may join; nil if it was booted without room.
     package var room: ByteCount?
+    /// Nil is none.
+    package var tuning: DeviceTuning?
     /// The template that its memory is shared with; nil is a memory of its own.
     package var template: TemplateID?
     /// Whether what was kept is only the machine's own to go on in, and no template; nil is no.
@@ -93,7 +95,9 @@ package struct RunRecord: Hashable, Codable, Sendable {
         return Array(try encoder.encode(self))
     }
 
-    func write(to path: String) throws { try writeFileAtomically(path, try encoded()) }
+    func write(to path: String, _ durability: FileDurability = .durable) throws {
+        try writeFileAtomically(path, try encoded(), durability)
+    }
 
     /// That of a VM's current or last run.
     static func read(of id: MachineID, on node: NodeContext) async throws -> RunRecord? {
@@ -130,7 +134,7 @@ package struct RunRecord: Hashable, Codable, Sendable {
         guard accelerator == self.accelerator else {
             return "the memory was saved under \(self.accelerator.rawValue), but this host uses \(accelerator.rawValue)"
         }
-        guard accelerator == .kvm, let here = processor, let there = self.processor else { return nil }
+        guard accelerator == .kvm, let here = processor, let there = self.processor, here != there else { return nil }
         return Processor(here).obstacle(toGuestOf: Processor(there))
     }
 

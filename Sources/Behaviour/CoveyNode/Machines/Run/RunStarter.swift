@@ -119,6 +119,7 @@ final class RunStarter {
             if !canBeJoined { seat = seat.withoutRoom }
             var plan = try await preparation.plan(seat.enlarged(current), prepared, generation: generation)
             plan.room = restored?.record.room ?? seat.room
+            if let restored { plan.tuning = restored.record.tuning ?? DeviceTuning() }
             var launch = Launch(
                 machine: seat.enlarged(current), restored: restored,
                 hasForeignAddresses: restored != nil && machine.mayHaveForeignIdentity, undo: undo,
@@ -164,7 +165,7 @@ final class RunStarter {
     }
 
     private func storePreparing(_ machine: VirtualMachine, _ reason: StartReason) async throws {
-        try await vm.store.updateStatus { [boot = vm.node.bootID] status in
+        try await vm.store.recordProgress { [boot = vm.node.bootID] status in
             if status.phase == .pending { try status.move(to: .scheduled) }
             if !boot.isEmpty { status.bootID = boot }
             if status.phase == .starting { status.phase = .unknown }
@@ -180,6 +181,7 @@ final class RunStarter {
             status.exitCode = nil
             status.endedAt = nil
             status.timeline = []
+            if status.queuedStart != nil { status.conditions.clear(.ready) }
             let stale = [
                 .guestReachable, .handle, .restartNeeded, ConditionType.volumeKept, ConditionType.shares, .idle,
                 ConditionType.outOfMemory, .healthy, ConditionType.separateLocks, ConditionType.shareEvents,
@@ -219,7 +221,7 @@ final class RunStarter {
         }
         try vm.faults.reach("start.launched")
         let (pool, path) = (vm.pool, vm.layout.handle(vm.id))
-        try await pool.run { try HandleFile.write(vmm.handle, to: path) }
+        try await pool.run { try HandleFile.write(vmm.handle, to: path, .volatile) }
         launch.undo.add { try await pool.run { try removeFile(path) } }
         try await saved.writeRunRecord(launch.machine, launch.plan, vmm.handle, template: launched.shared?.id)
         try vm.faults.reach("start.handle")
@@ -265,7 +267,7 @@ final class RunStarter {
     }
 
     private func storeRunning() async throws {
-        try await vm.store.updateStatus { [now = vm.clock.now(), isPaused = vm.run?.state.isPaused] status in
+        try await vm.store.recordProgress { [now = vm.clock.now(), isPaused = vm.run?.state.isPaused] status in
             try status.move(to: .running)
             if isPaused == true { try status.move(to: .paused) }
             status.startedAt = now

@@ -115,7 +115,7 @@ final class RunSupervisor {
             }
         case .storeOOMKill(let message): try await storeOOMKill(message)
         case .storeStopping:
-            try await vm.move(to: .stopping)
+            try await vm.store.recordProgress { try $0.move(to: .stopping) }
             try vm.faults.reach("stop.recorded")
         case .shutDownGuest(let grace): run.shutDownGuest(grace: grace, on: vm)
         case .kill:
@@ -123,7 +123,7 @@ final class RunSupervisor {
             // Its kernel may be handed back meanwhile.
             if let member = run.member { try await member.kernel.kill(member.member) }
             guard run.member == nil else { return }
-            try await withDeadline(RunCleanup.killLimit, "killing the VMM") { [supervisor] in
+            try await withWorkDeadline(RunCleanup.killLimit, "killing the VMM") { [supervisor] in
                 try await supervisor.kill(run.vmm.handle.processName)
             }
         case .wake(let delay): vm.alarms.wake(after: delay)
@@ -136,7 +136,7 @@ final class RunSupervisor {
     ) async throws {
         let condition = Condition(type: .ready, state: state, reason: reason, message: message, since: vm.clock.now())
         let trace = Mutex(String?.none)
-        let machine = try await vm.store.updateStatus { [version = run.state.agentVersion] status in
+        let machine = try await vm.store.recordProgress { [version = run.state.agentVersion] status in
             if state == .yes, let parent = status.trace.take() { trace.withLock { $0 = parent } }
             status.agentVersion = version
             status.conditions.set(condition)
@@ -288,7 +288,7 @@ final class RunSupervisor {
         run.removeRecorder(of: recorded.exec)
         if recorded.exec == mainExecID {
             run.note(.mainExited(recorded.code))
-            try await vm.store.updateStatus { $0.exitCode = recorded.code }
+            try await vm.store.recordProgress { $0.exitCode = recorded.code }
             try vm.faults.reach("run.programEnded")
         }
         // In the background: a busy guest must not keep the worker from a stop or a deletion.

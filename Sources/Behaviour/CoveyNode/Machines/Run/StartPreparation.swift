@@ -122,7 +122,7 @@ final class StartPreparation {
     /// The launch plan, without the devices that hooks add.
     func plan(_ machine: VirtualMachine, _ prepared: Prepared, generation: Int64) async throws -> LaunchPlan {
         LaunchPlan(
-            machine, on: vm.node, generation: generation,
+            machine, on: vm.node, driver: prepared.driver.name, generation: generation,
             accelerator: try await drivers.accelerator(for: machine, on: prepared.driver),
             kernel: prepared.artifacts.kernel, root: prepared.disk, slot: try await vm.store.uidSlot())
     }
@@ -161,7 +161,8 @@ final class StartPreparation {
 extension LaunchPlan {
     /// The plan of a run, without the devices that hooks add.
     init(
-        _ machine: VirtualMachine, on node: NodeContext, generation: Int64, accelerator: Accelerator,
+        _ machine: VirtualMachine, on node: NodeContext, driver: DriverName, generation: Int64,
+        accelerator: Accelerator,
         kernel: StoredKernel, root: RootDisk, slot: Int
     ) {
         let (id, layout, shape) = (machine.metadata.id, node.layout, machine.status.shape)
@@ -174,6 +175,7 @@ extension LaunchPlan {
             consoleLog: layout.console(id), consoleLimit: node.settings.consoleLimit,
             user: node.instance.user(slot: slot), slots: shape?.slots?.count ?? 0)
         nestedVirtualization = machine.spec.nested
+        if driver == .qemu { tuning = node.settings.tuning }
         acceptsMembers = machine.spec.kernelSharing != nil && slots > 0
         givesMemoryBack = shape?.givesMemoryBack ?? false
         if let shape { memoryPadding = shape.memoryPadding(under: accelerator) }

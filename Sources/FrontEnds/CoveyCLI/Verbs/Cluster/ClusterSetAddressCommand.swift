@@ -2,7 +2,7 @@ internal import ArgumentParser
 internal import CoveyModel
 
 /// `covey cluster set-address`.
-struct ClusterSetAddressCommand: Verb {
+struct ClusterSetAddressCommand: Verb, HostCommand {
     static let configuration = CommandConfiguration(
         commandName: "set-address", abstract: "Change this node's address. The daemon must be stopped.",
         discussion: """
@@ -23,7 +23,7 @@ struct ClusterSetAddressCommand: Verb {
 
     func perform() async throws -> Int32 {
         let (new, voters) = (try NodeAddress(text: address), try peer.map { try NodeAddress(text: $0) })
-        let previous = try await place.actions.setAddress(try place.resolved(), new, voters)
+        let previous = try await OfflineActions.current.setAddress(try place.resolved(), new, voters)
         try global.printed.object(["address": "\(new)", "previous": "\(previous)"], name: "\(new)")
         if !global.quiet { Standard.error("covey: start the daemon to apply it\n") }
         return 0

@@ -4,7 +4,7 @@ internal import CoveyModel
 internal import CoveySystem
 
 /// `covey doctor`.
-struct DoctorCommand: Verb {
+struct DoctorCommand: Verb, HostCommand {
     static let configuration = CommandConfiguration(
         commandName: "doctor", abstract: "Check the host and the daemon for problems and leaked resources.",
         discussion: """

@@ -6,7 +6,7 @@ internal import CoveySystem
 internal import Glibc
 
 /// `covey system bundle`.
-struct SystemBundleCommand: Verb {
+struct SystemBundleCommand: Verb, HostCommand {
     static let configuration = CommandConfiguration(
         commandName: "bundle", abstract: "Create a support bundle for troubleshooting.",
         discussion: """

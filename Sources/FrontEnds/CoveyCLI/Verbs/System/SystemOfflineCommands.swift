@@ -22,20 +22,10 @@ struct RootOptions: ParsableArguments, Sendable {
             state: folders.state, machines: folders.machines, run: folders.run, store: resolved.configuration.store,
             configuration: resolved.configuration)
     }
-
-    /// The actions. Errors: ``ErrorCode/unsupported`` in a program that has none.
-    var actions: OfflineActions {
-        get throws(CoveyError) {
-            guard let actions = CommandLineProgram.offline else {
-                throw CoveyError(.unsupported, "this binary cannot open a store", remedy: "use covey")
-            }
-            return actions
-        }
-    }
 }
 
 /// `covey system restore`.
-struct SystemRestoreCommand: Verb {
+struct SystemRestoreCommand: Verb, HostCommand {
     static let configuration = CommandConfiguration(
         commandName: "restore", abstract: "Restore the daemon's state from a backup. The daemon must be stopped.",
         discussion: """
@@ -79,14 +69,14 @@ struct SystemRestoreCommand: Verb {
             case let file? where survivor: .survivingWorker(backup: file)
             case let file?: .file(file, replaces: replace)
             }
-        let restored = try await place.actions.restore(try place.resolved(), source)
+        let restored = try await OfflineActions.current.restore(try place.resolved(), source)
         try global.printed.object(restored, name: restored.incarnation)
         return 0
     }
 }
 
 /// `covey system move`.
-struct SystemMoveCommand: Verb {
+struct SystemMoveCommand: Verb, HostCommand {
     static let configuration = CommandConfiguration(
         commandName: "move", abstract: "Move the daemon's state to another store. The daemon must be stopped.",
         discussion: """
@@ -106,7 +96,7 @@ struct SystemMoveCommand: Verb {
         guard to == "sqlite" || to == "etcd" || to.hasPrefix("etcd://") else {
             throw ValidationError("--to must be sqlite, etcd or etcd://HOST:PORT")
         }
-        let moved = try await place.actions.move(try place.resolved(), to == "sqlite" ? nil : to)
+        let moved = try await OfflineActions.current.move(try place.resolved(), to == "sqlite" ? nil : to)
         try global.printed.object(moved, name: moved.to)
         Standard.error("start the daemon with --store \(to) from now on, or set `store: \(to)`\n")
         return 0
@@ -114,7 +104,7 @@ struct SystemMoveCommand: Verb {
 }
 
 /// `covey system uninstall`.
-struct SystemUninstallCommand: Verb {
+struct SystemUninstallCommand: Verb, HostCommand {
     static let configuration = CommandConfiguration(
         commandName: "uninstall", abstract: "Undo the daemon's changes to the host. The daemon must be stopped.",
         discussion: """
@@ -130,7 +120,7 @@ struct SystemUninstallCommand: Verb {
     @OptionGroup var place: RootOptions
 
     func perform() async throws -> Int32 {
-        for line in try await place.actions.uninstall(try place.resolved()) { Standard.output(line + "\n") }
+        for line in try await OfflineActions.current.uninstall(try place.resolved()) { Standard.output(line + "\n") }
         return 0
     }
 }

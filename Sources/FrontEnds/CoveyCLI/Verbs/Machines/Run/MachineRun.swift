@@ -33,10 +33,12 @@ struct MachineRun: Action {
             var request = request
             request.program = try await process.program(
                 command, image: found, client: client, terminal: tty, input: interactive)
+            let follows = !(dryRun || detach || request.noStart)
+            request.awaitsAttach = follows && request.program != nil
             let volumes = MissingVolumes(request: request, quiet: global.quiet, dryRun: dryRun)
             let kernel = MissingKernel(
                 request: request, quiet: global.quiet, dryRun: dryRun, steps: MissingVolumes.steps)
-            guard dryRun || detach || request.noStart else {
+            if follows {
                 let made = try await volumes.reporting(client) { try await kernel.createMachine(client) }
                 sayIfPending(made.subject)
                 return try await follow(client, made.subject, made.operation)
@@ -76,6 +78,18 @@ struct MachineRun: Action {
         Standard.error("covey: vm \(machine.metadata.name) is pending: \(waiting.message)\n")
     }
 
+    private func sayIfQueued(_ client: CoveyClient, _ id: MachineID) async throws {
+        // A short wait is not worth a call or a line.
+        try await Task.sleep(for: .seconds(2))
+        guard !global.quiet, !tty else { return }
+        let machine = try await client.machines.watchUntil(id) {
+            $0.status.queuedStart != nil || $0.status.runGeneration > 0
+        }
+        if let machine, let queued = machine.status.queuedStart {
+            Standard.error("covey: vm \(machine.metadata.name): \(queued.message)\n")
+        }
+    }
+
     private func finishDetached(_ client: CoveyClient, _ made: Mutation<VirtualMachine>) async throws {
         let name = made.subject.metadata.name
         sayIfPending(made.subject)
@@ -95,6 +109,8 @@ struct MachineRun: Action {
         _ client: CoveyClient, _ made: VirtualMachine, _ operation: Operation?
     ) async throws -> Int32 {
         let id = made.metadata.id.description
+        let notice = Task { try await sayIfQueued(client, made.metadata.id) }
+        defer { notice.cancel() }
         guard made.spec.program != nil else { return try await followConsole(client, made) }
         let relay = ProgramRelay(interactive: interactive, terminal: tty, detachKeys: detachKeys, forwardsHangup: true)
         let end: ProgramRelay.End

@@ -1,5 +1,6 @@
 internal import CoveyClient
 internal import CoveyModel
+internal import CoveySystem
 
 /// Waits for the effects of a command that no operation covers, so that the next line of a script can rely on them.
 ///
@@ -30,7 +31,8 @@ struct EffectWait: Sendable {
         _ machine: VirtualMachine, _ state: String, until holds: @escaping @Sendable (VirtualMachine) -> Bool
     ) async throws -> VirtualMachine? {
         do {
-            return try await client.machines.wait(machine.metadata.id, within: EffectWait.limit, until: holds)
+            return try await client.machines.wait(
+                machine.metadata.id, within: WorkClock.stretched(EffectWait.limit), until: holds)
         } catch let error as CoveyError where error.code == .deadline || error.code == .unavailable {
             Standard.error("warning: vm \(machine.metadata.name) may not be \(state) yet: \(error.message)\n")
             return nil

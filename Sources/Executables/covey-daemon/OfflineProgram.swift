@@ -9,6 +9,7 @@ internal import CoveySystem
 /// What `covey` does to a root whose daemon does not run.
 enum OfflineProgram {
     static let actions = OfflineActions(
+        runDaemon: { try await DaemonProgram.run($0) },
         restore: { root, source in
             let (store, etcd) = try effectiveStore(root.store, root.configuration.etcd, state: root.state)
             let offline = OfflineRestore(OfflineState(folder: root.state, run: root.run, etcd: etcd))
@@ -49,15 +50,15 @@ enum OfflineProgram {
     /// What the configuration says is looked for, and the host's own defaults where it cannot be read.
     private static func examine(_ question: HostQuestion) async -> [Finding] {
         var findings: [Finding] = []
-        let environment = DaemonCommand.environment()
+        let environment = DaemonProgram.environment()
         func settings(_ file: String?, _ environment: [String: String]) throws -> (DaemonConfiguration, DaemonSettings)
         {
             let resolved = try ResolvedConfiguration.load(root: question.root, file: file, environment: environment)
             var configuration = resolved.configuration
-            do { return (configuration, try DaemonCommand.settings(configuration)) } catch {
+            do { return (configuration, try DaemonProgram.settings(configuration)) } catch {
                 findings.append(Finding("config.readable", .failure, CoveyError.wrapping(error)))
                 configuration.socketGroup = nil
-                return (configuration, try DaemonCommand.settings(configuration))
+                return (configuration, try DaemonProgram.settings(configuration))
             }
         }
         let found: (configuration: DaemonConfiguration, settings: DaemonSettings)

@@ -1,4 +1,4 @@
-internal import ArgumentParser
+internal import CoveyCLI
 internal import CoveyClient
 internal import CoveyCluster
 internal import CoveyConfiguration
@@ -9,53 +9,21 @@ internal import CoveyModel
 internal import CoveyNode
 internal import CoveyRegistry
 internal import CoveySystem
+internal import CoveyVMM
 internal import Glibc
 internal import Logging
 
-/// `covey daemon`: runs the daemon in the foreground.
-struct DaemonCommand: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(
-        commandName: "daemon", abstract: "Run the daemon in the foreground.",
-        discussion: """
-            VMs keep running when the daemon exits, and the next daemon adopts them. SIGHUP reloads the configuration; \
-            `covey config show` lists which settings need a restart instead.
-
-            Example: covey daemon --root /srv/covey
-            """)
-
-    @Option(help: "Keep all files under this directory instead of /var/lib/covey and /run/covey.")
-    var root: String?
-
-    @Option(help: "The configuration file.")
-    var config: String?
-
-    @Option(help: "Log level: trace, debug, info, notice, warning, error or critical.")
-    var logLevel: String?
-
-    @Option(
-        help:
-            "State store: sqlite, etcd (managed), or etcd://HOST:PORT,…/PREFIX?ca=FILE&cert=FILE&key=FILE."
-    )
-    var store: String?
-
-    @Option(help: "Node name, unique within the store (default: the host name).")
-    var nodeName: String?
-
-    @Flag(help: "Create the daemon's directories and identity, print the instance id, and exit.")
-    var prepare = false
-
-    func run() async throws {
+/// What `covey daemon` does.
+enum DaemonProgram {
+    static func run(_ launch: DaemonLaunch) async throws {
         guard geteuid() == 0 else {
             throw CoveyError(.denied, "the daemon needs root", remedy: "sudo covey daemon")
         }
-        var flags: [SettingKey: String] = [:]
-        if let logLevel { flags[.logLevel] = logLevel }
-        if let store { flags[.store] = store }
-        if let nodeName { flags[.nodeName] = nodeName }
         // Until it is listened to, it must not end the daemon.
         signal(SIGHUP, SIG_IGN)
-        let load = { @Sendable [root, config, flags] in
-            try ResolvedConfiguration.load(root: root, file: config, flags: flags, environment: Self.environment())
+        let load = { @Sendable in
+            try ResolvedConfiguration.load(
+                root: launch.root, file: launch.file, flags: launch.flags, environment: environment())
         }
         let resolved = try load()
         let settings = try Self.settings(resolved.configuration)
@@ -70,8 +38,9 @@ struct DaemonCommand: AsyncParsableCommand {
             ConfigurationReading(resolved), read: { try await pool.run { ConfigurationReading(try load()) } },
             now: Daemon.now, logger: logger)
         let daemon = Daemon(settings, logger: logger, log: log, configuration: keeper)
-        if prepare { return print(try await daemon.prepare()) }
-        if try await daemon.run() == .restart { try Self.restart() }
+        if launch.preparesOnly { return print(try await daemon.prepare()) }
+        let end = try await WorkClock.$load.withValue(.measured) { try await daemon.run() }
+        if end == .restart { try restart() }
     }
 
     /// A shell's soft limit of 1,024 would be enough for about 50 VMs. `covey doctor` checks the hard limit.
@@ -92,7 +61,7 @@ struct DaemonCommand: AsyncParsableCommand {
         for number in [SIGTERM, SIGINT] { signal(number, SIG_DFL) }
         let path = try linkTarget("/proc/self/exe")
         // An upgrade may have replaced the file.
-        let binary = fileExists(path) ? path : ProgramFolder.current.path("covey")
+        let binary = fileExists(path) ? path : ProgramFolder.current.path("covey-daemon")
         try check("execv", binary) { execv(binary, CommandLine.unsafeArgv) }
     }
 
@@ -106,7 +75,7 @@ struct DaemonCommand: AsyncParsableCommand {
                 volumes: folders.volumes, machines: folders.machines, run: folders.run,
                 guardProgram: configuration.guardProgram ?? programs.path("covey-guard"),
                 guestProgram: configuration.guestProgram ?? programs.guest), root: folders.root)
-        settings.commit = CoveyProgram.commit
+        settings.commit = DaemonMain.commit
         settings.qemu = configuration.qemuProgram
         settings.cloudHypervisor = configuration.cloudHypervisorProgram
         settings.defaultCPUs = configuration.cpus
@@ -136,6 +105,9 @@ struct DaemonCommand: AsyncParsableCommand {
         settings.node.kernelArguments = configuration.guestKernelArguments
         settings.node.containerMemory = configuration.dockerMemory
         settings.node.bootTemplates = configuration.bootTemplates
+        settings.node.tuning.ioThread = configuration.qemuIOThread == .on
+        settings.node.tuning.multiQueue = configuration.qemuMultiQueue == .on
+        settings.node.tuning.vhostNet = configuration.qemuVhostNet == .on
         settings.node.trashTime = .seconds(configuration.trashHours * 3600)
         settings.node.trashLimit = configuration.trashLimit
         settings.registries = RegistrySettings(

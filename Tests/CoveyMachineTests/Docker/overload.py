@@ -1,0 +1,55 @@
+"""Starts, forks and a build while four busy loops compete for each core."""
+
+import os
+import re
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+from support import Case, eventually, run
+
+LOOPS_PER_CORE = 4
+STARTS = 50
+FORKS = 20
+
+
+class Overload(Case):
+    def start_loops(self):
+        # The kernel's automatic groups give each session an equal share, so the VMs get about a third of the CPUs.
+        loops = f"for _ in $(seq {LOOPS_PER_CORE}); do (while :; do :; done) & done; wait"
+        for _ in range(os.cpu_count()):
+            # timeout passes its signal on to the whole process group.
+            session = self.enterContext(subprocess.Popen(["timeout", "1700", "sh", "-c", loops], start_new_session=True))
+            self.addCleanup(session.terminate)
+
+    def test_everything_succeeds(self):
+        run(f"covey image register sshd {os.environ['FIXTURES']}/sshd --init none")
+        run("covey run --rm busybox true")
+        run("covey image tag --force busybox base")
+        serve = "mkdir -p /run/sshd; ssh-keygen -A; exec /usr/sbin/sshd -D -o HostKey=/etc/ssh/ssh_host_ed25519_key"
+        run("covey run -d --wait ready -m 128M --name source sshd -- sh -c", serve)
+        eventually(lambda: self.host_key("source"))
+        self.start_loops()
+
+        def start(number):
+            command = ["covey", "run", "--rm", "busybox", "echo", str(number)]
+            return subprocess.run(command, capture_output=True, text=True, timeout=1200, check=False)
+
+        with ThreadPoolExecutor(STARTS) as pool:
+            results = list(pool.map(start, range(STARTS)))
+        errors = [result.stderr for result in results if result.returncode]
+        self.assertEqual([result.stdout for result in results], [f"{number}\n" for number in range(STARTS)], errors)
+        self.assertTrue(any("its start is queued" in result.stderr for result in results))
+
+        copies = run(f"covey fork source --count {FORKS}").split()
+        keys = {self.host_key(name) for name in ["source", *copies]}
+        self.assertEqual(len(keys), FORKS + 1)
+        run("covey rm -f source", *copies)
+
+        self.write("context/Dockerfile", "FROM base\nRUN echo built >/file\n")
+        run(f"covey build -t built {self.directory}/context", timeout=1500)
+        self.assertEqual(run("covey run --rm built cat /file"), "built")
+
+    def host_key(self, name):
+        key = run(f"covey exec {name} -- cat /etc/ssh/ssh_host_ed25519_key.pub")
+        self.assertTrue(re.match(r"ssh-ed25519 \S+", key), key)
+        return key.split()[1]
