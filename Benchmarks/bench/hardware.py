@@ -8,6 +8,7 @@ from collections import defaultdict
 from pathlib import Path
 
 from .barefirecracker import BareFirecracker
+from .costs import start_cpu
 from .daemon import Daemon, first_byte
 from .figures import Figure, against, alone
 from .forks import available, timed, until
@@ -57,6 +58,8 @@ def starts(daemon: Daemon, bare: BareFirecracker, rounds: int) -> list[Figure]:
             command = [daemon.covey, "run", "--rm", "--driver", driver, "busybox", "echo", "x"]
             taken[driver].append(first_byte(command, daemon.environment) * 1000)
             time.sleep(SETTLE)
+        taken["cpu"].append(start_cpu(daemon, "--driver", "firecracker"))
+        time.sleep(SETTLE)
         taken["cold"].append(create(daemon, "cold", "firecracker", "--cold"))
         remove(daemon, "cold")
         taken["fork"].append(timed(daemon, "fork", "source", "--name", "forked")[0])
@@ -66,7 +69,8 @@ def starts(daemon: Daemon, bare: BareFirecracker, rounds: int) -> list[Figure]:
     return [
         against("kvm-run", taken["firecracker"], taken["bare"], "ms", "bare Firecracker's cold boot", goal="≤ 0.25"),
         against("kvm-run-qemu", taken["firecracker"], taken["qemu"], "ms", "QEMU from its template", goal="≤ 0.4"),
-        against("kvm-fork", taken["fork"], taken["cold"], "ms", "a cold start", goal="≤ 0.4"),
+        alone("kvm-start-cpu", taken["cpu"], "ms", goal="≤ 50"),
+        against("kvm-fork", taken["fork"], taken["cold"], "ms", "a cold start", goal="≤ 0.33"),
         against("kvm-restore", taken["restore"], taken["cold"], "ms", "a cold start", goal="≤ 0.25"),
     ]
 

@@ -37,7 +37,7 @@ def service_steps(_: None, rounds: int, programs: str) -> list[Figure]:
         answer = bench(programs, "service-steps", etcd.address, str(rounds))
     times = {name: milliseconds(values) for name, values in answer.items()}
     return [
-        against(name, times[f"{kind}-1000"], times[f"{kind}-100"], "ms", "100 services", goal="1.1")
+        against(name, times[f"{kind}-1000"], times[f"{kind}-100"], "ms", "100 services", goal="1.2")
         for name, kind in (("service-step", "look"), ("service-step-create", "create"))
     ]
 

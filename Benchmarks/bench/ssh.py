@@ -63,6 +63,6 @@ def exec_ssh(daemon, rounds, programs):
             first.append(timed([*login.ssh, "-S", "none", login.host, "true"], login.environment))
     daemon.run("vm", "rm", "-f", "login")
     return [
-        *percentiles("exec", ours, theirs, "ssh, master connection open", goal="at most 0.6"),
+        *percentiles("exec", ours, theirs, "ssh, master connection open", goal="at most 0.5"),
         against("ssh-first", first, theirs, "ms", "ssh, master connection open"),
     ]

@@ -8,7 +8,9 @@ import time
 from .access import access, flood
 from .backups import backups
 from .cluster import cluster_port, failover, forwarding, overlay, placements, scheduler
+from .costs import start_cost
 from .density import interfaces, stopped_vms
+from .devices import devices
 from .docker import build, docker_run, rebuild
 from .sandboxes import sandbox_trust, sandboxes
 from .figures import alone, against
@@ -166,7 +168,9 @@ SUITES = {
     "metrics": (metrics, False, True),
     "sandboxes": (sandboxes, False, False),
     "sandbox-trust": (sandbox_trust, False, False),
-    "hardware": (hardware, False, False),
+    "kvm-starts": (hardware, False, False),
+    "kvm-devices": (devices, False, False),
+    "start-cost": (start_cost, True, False),
     "docker-run": (docker_run, False, False),
     "build": (build, False, False),
     "rebuild": (rebuild, False, False),
