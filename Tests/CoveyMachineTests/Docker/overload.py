@@ -14,12 +14,12 @@ FORKS = 20
 
 class Overload(Case):
     def start_loops(self):
-        # The kernel's automatic groups give each session an equal share, so the VMs get about a third of the CPUs.
-        loops = f"for _ in $(seq {LOOPS_PER_CORE}); do (while :; do :; done) & done; wait"
-        for _ in range(os.cpu_count()):
-            # timeout passes its signal on to the whole process group.
-            session = self.enterContext(subprocess.Popen(["timeout", "1700", "sh", "-c", loops], start_new_session=True))
-            self.addCleanup(session.terminate)
+        # In their own sessions, or the kernel's automatic groups would give them one share together.
+        for _ in range(LOOPS_PER_CORE * os.cpu_count()):
+            loop = self.enterContext(
+                subprocess.Popen(["timeout", "1700", "sh", "-c", "while :; do :; done"], start_new_session=True)
+            )
+            self.addCleanup(loop.terminate)
 
     def test_everything_succeeds(self):
         run(f"covey image register sshd {os.environ['FIXTURES']}/sshd --init none")
@@ -32,7 +32,10 @@ class Overload(Case):
 
         def start(number):
             command = ["covey", "run", "--rm", "busybox", "echo", str(number)]
-            return subprocess.run(command, capture_output=True, text=True, timeout=1200, check=False)
+            # With one share of the CPUs for all clients, they would arrive one by one, and not in a burst.
+            return subprocess.run(
+                command, capture_output=True, text=True, timeout=1200, check=False, start_new_session=True
+            )
 
         with ThreadPoolExecutor(STARTS) as pool:
             results = list(pool.map(start, range(STARTS)))
