@@ -107,7 +107,7 @@ package enum SettingKey: String, CaseIterable, Sendable {
         case .machineAccel: "default accelerator for VMs: auto, kvm or tcg"
         case .machineBootTemplates: "most boot templates that are kept; with 0 every start boots the kernel"
         case .qemuIOThread: "on or off: serve disks from a thread of their own, with KVM"
-        case .qemuMultiQueue: "on or off: give each disk one queue for each vCPU"
+        case .qemuMultiQueue: "on or off: give each disk and interface one queue for each vCPU"
         case .qemuVhostNet: "on or off: move packets in the host's kernel, with KVM and /dev/vhost-net"
         case .trashHours: "hours that superseded data stays in the trash; with 0 it is deleted at once"
         case .trashLimit: "most superseded data that each tenant has in this host's trash"

@@ -39,8 +39,10 @@ struct SavedMemory: Sendable {
         // A restored store learns the devices of a newer run from here.
         record.shape = machine.status.shape
         if plan.accelerator == .kvm { record.hidesNesting = !plan.nestedVirtualization }
+        // After a power cut, a restored store still needs to learn which volumes the VM had.
+        let durability: FileDurability = machine.spec.volumes.isEmpty ? .volatile : .durable
         try await vm.pool.run { [record, boots = plan.state == nil] in
-            try record.write(to: vm.layout.runRecord(vm.id), .volatile)
+            try record.write(to: vm.layout.runRecord(vm.id), durability)
             if boots { try removeFile(vm.layout.tools(vm.id)) }
         }
     }
