@@ -1,4 +1,5 @@
 import CoveyModel
+import CoveySystem
 import Glibc
 import Subprocess
 import Testing
@@ -61,13 +62,15 @@ func runScript(_ script: String, _ arguments: String...) async throws -> Outcome
 }
 
 /// Cancels what has not ended after a time, and waits for it all the same: nothing goes on behind a test's back.
+///
+/// The limit stretches with the host's load, as the daemon's own deadlines do.
 func bounded<T: Sendable>(
     by limit: Duration, _ what: String, _ body: @escaping @Sendable () async throws -> T
 ) async throws -> T {
     try await withThrowingTaskGroup(of: T?.self) { group in
         group.addTask { try await body() }
         group.addTask {
-            try await Task.sleep(for: limit)
+            try await WorkClock.$load.withValue(.measured) { try await WorkClock().sleep(for: limit) }
             return nil
         }
         defer { group.cancelAll() }
@@ -82,11 +85,12 @@ func bounded<T: Sendable>(
 func eventually(
     _ what: String, within limit: Duration = .seconds(30), _ holds: () async throws -> Bool
 ) async throws {
-    let deadline = ContinuousClock.now + limit
+    let start = ContinuousClock.now
     // A check often starts a process, which competes with the VMs; so the pauses grow.
     var pause = Duration.milliseconds(20)
     while try await !holds() {
-        guard ContinuousClock.now < deadline else { throw CoveyError(.deadline, "not seen within \(limit): \(what)") }
+        let left = WorkClock.$load.withValue(.measured) { WorkClock.remaining(of: limit, after: .now - start) }
+        guard left > .zero else { throw CoveyError(.deadline, "not seen within \(limit): \(what)") }
         try await Task.sleep(for: pause)
         pause = min(pause * 1.5, .milliseconds(400))
     }
