@@ -21,10 +21,9 @@ class Overload(Case):
             )
             self.addCleanup(loop.terminate)
 
-    def test_everything_succeeds(self):
+    def test_starts_and_forks(self):
         run(f"covey image register sshd {os.environ['FIXTURES']}/sshd --init none")
         run("covey run --rm busybox true")
-        run("covey image tag --force busybox base")
         serve = "mkdir -p /run/sshd; ssh-keygen -A; exec /usr/sbin/sshd -D -o HostKey=/etc/ssh/ssh_host_ed25519_key"
         run("covey run -d --wait ready -m 128M --name source sshd -- sh -c", serve)
         eventually(lambda: self.host_key("source"))
@@ -48,6 +47,10 @@ class Overload(Case):
         self.assertEqual(len(keys), FORKS + 1)
         run("covey rm -f source", *copies)
 
+    def test_build(self):
+        run("covey run --rm busybox true")
+        run("covey image tag --force busybox base")
+        self.start_loops()
         self.write("context/Dockerfile", "FROM base\nRUN echo built >/file\n")
         run(f"covey build -t built {self.directory}/context", timeout=1500)
         self.assertEqual(run("covey run --rm built cat /file"), "built")

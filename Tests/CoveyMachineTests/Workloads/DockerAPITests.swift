@@ -14,8 +14,11 @@ struct LongDockerAPITests {
     @Test("Dockerfiles build, and a rebuild moves only its new layers")
     func builds() async throws { try await DockerClients.run("builds") }
 
-    @Test("50 starts, 20 forks with an ssh server and a build succeed on an overloaded host")
-    func overload() async throws { try await DockerClients.run("overload") }
+    @Test("50 starts and 20 forks with an ssh server succeed on an overloaded host")
+    func overloadedStarts() async throws { try await DockerClients.run("overload.Overload.test_starts_and_forks") }
+
+    @Test("a build succeeds on an overloaded host")
+    func overloadedBuild() async throws { try await DockerClients.run("overload.Overload.test_build") }
 
     @Test("Compose and Testcontainers run real software")
     func projects() async throws { try await DockerClients.run("projects") }
