@@ -78,15 +78,7 @@ struct CurrentEntries {
     }
 
     /// The index of the first key that is not before this one.
-    private func position(of key: StoreKey) -> Int {
-        var low = 0
-        var high = keys.count
-        while low < high {
-            let middle = (low + high) / 2
-            if keys[middle] < key { low = middle + 1 } else { high = middle }
-        }
-        return low
-    }
+    private func position(of key: StoreKey) -> Int { keys.firstSortedIndex { $0 >= key } }
 
     private static func size(_ entry: StoreEntry) -> Int { entry.key.count + entry.value.count + 256 }
 }

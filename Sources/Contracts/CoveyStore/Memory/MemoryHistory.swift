@@ -60,13 +60,8 @@ struct MemoryHistory: TransactionTarget {
 
     /// The first changes under a prefix, from a revision on; nil where there are none yet.
     func changes(_ prefix: StoreKey, from: Revision) -> WatchBatch? {
-        var low = 0
-        var high = batches.count
-        while low < high {
-            let middle = (low + high) / 2
-            if batches[middle].revision < from { low = middle + 1 } else { high = middle }
-        }
-        for batch in batches[low...] {
+        let first = batches.firstSortedIndex { $0.revision >= from }
+        for batch in batches[first...] {
             let events = batch.events.filter { $0.key.hasPrefix(prefix) }
             if !events.isEmpty { return WatchBatch(revision: batch.revision, events: events) }
         }
@@ -123,13 +118,5 @@ struct MemoryHistory: TransactionTarget {
         versions[key]?.last { $0.revision <= wanted }?.entry
     }
 
-    private func firstIndex(_ key: StoreKey) -> Int {
-        var low = 0
-        var high = keys.count
-        while low < high {
-            let middle = (low + high) / 2
-            if keys[middle] < key { low = middle + 1 } else { high = middle }
-        }
-        return low
-    }
+    private func firstIndex(_ key: StoreKey) -> Int { keys.firstSortedIndex { $0 >= key } }
 }
