@@ -35,7 +35,7 @@ from e2b import Sandbox
 box = Sandbox.create(timeout=600)
 assert "covey.end=reset" in box.commands.run("cat /proc/cmdline").stdout
 box.files.write("/dev/shm/mark", "memory")
-sleeper = box.commands.run("sleep 600", background=True)
+sleeper = box.commands.run("sleep 600", background=True, timeout=0)
 box.pause()
 box = Sandbox.connect(box.sandbox_id)
 assert box.files.read("/dev/shm/mark") == "memory"

@@ -32,7 +32,7 @@ class Sync(Case):
 
     def terminal(self, call, *arguments):
         """A handle, and a function that waits for its whole output."""
-        handle, seen = call(*arguments), []
+        handle, seen = call(*arguments, timeout=600), []
         return handle, lambda: handle.wait(on_pty=seen.append) and b"".join(seen)
 
     def watch(self, path, **options):
@@ -62,7 +62,7 @@ class Sync(Case):
         self.assertEqual(again.wait().stdout, f"abcd{first.pid}\n")
         self.refused(e2b.NotFoundException, "", commands.close_stdin, first.pid)
 
-        sleeper = commands.run("sleep 900", background=True)
+        sleeper = commands.run("sleep 900", background=True, timeout=0)
         self.refused(e2b.InvalidArgumentException, "stdin", sleeper.send_stdin, "x")
         self.assertTrue(sleeper.kill())
         self.assertEqual(self.refused(e2b.CommandExitException, "", sleeper.wait).exit_code, -1)
@@ -229,7 +229,7 @@ class Async(Sync):
 
     def terminal(self, call, *arguments):
         seen = []
-        handle = call(*arguments, on_data=seen.append)
+        handle = call(*arguments, on_data=seen.append, timeout=600)
         return handle, lambda: handle.wait() and b"".join(seen)
 
     def watch(self, path, **options):

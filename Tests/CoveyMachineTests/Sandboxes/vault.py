@@ -30,6 +30,7 @@ socket.onmessage = ({data}) => { console.log(data); setTimeout(() => socket.send
 # It calls the site for each request. Node reads its CAs once.
 SERVER = """node -e 'http.createServer((_, reply) => https.get("https://api.example/", {agent: false},
 (response) => response.pipe(reply)).on("error", (error) => reply.end(error.code))).listen(8000)'"""
+CALL_SERVER = "curl -sS --retry 120 --retry-delay 1 --retry-connrefused 127.0.0.1:8000"
 
 
 def digest(text):
@@ -228,11 +229,11 @@ class Sandboxes(Case):
         made = Secret.create("Model", "first-value", metadata={"team": "a"})
         rules = {"api.example": [{"transform": {"headers": {"Authorization": "Bearer " + Secret.fill("model")}}}]}
         network = {"allow_out": ["api.example"], "deny_out": ["0.0.0.0/0"], "rules": rules}
-        box = self.keep(Sandbox.create())
-        box.commands.run(SERVER, background=True).disconnect()
+        box = self.keep(Sandbox.create(timeout=1200))
+        box.commands.run(SERVER, background=True, timeout=0).disconnect()
 
         def ask():
-            return box.commands.run("curl -sS --retry 60 --retry-connrefused 127.0.0.1:8000", timeout=180).stdout.strip()
+            return box.commands.run(CALL_SERVER, timeout=180).stdout.strip()
 
         self.assertEqual(ask(), digest(""))
         box.update_network(network)
@@ -247,10 +248,9 @@ class Sandboxes(Case):
 
     def test_a_server_from_a_snapshot_and_a_pool(self):
         expected = self.secret()
-        call = "curl -sS --retry 60 --retry-connrefused 127.0.0.1:8000"
         with Sandbox.create() as seed:
-            seed.commands.run(SERVER, background=True).disconnect()
-            self.assertEqual(seed.commands.run(call, timeout=180).stdout.strip(), digest(""))
+            seed.commands.run(SERVER, background=True, timeout=0).disconnect()
+            self.assertEqual(seed.commands.run(CALL_SERVER, timeout=180).stdout.strip(), digest(""))
             seed.create_snapshot(name="server")
         self.addCleanup(covey, "snapshot", "rm", "server")
         covey("pool", "create", "servers", "--from", "server", "--size", "1")
@@ -259,7 +259,7 @@ class Sandboxes(Case):
         rules = {"api.example": [{"transform": {"headers": {"Authorization": "Bearer " + Secret.fill("key")}}}]}
         for template in ("server", "servers"):
             with Sandbox.create(template, network={"rules": rules}) as box:
-                self.assertEqual(box.commands.run(call, timeout=180).stdout.strip(), expected)
+                self.assertEqual(box.commands.run(CALL_SERVER, timeout=180).stdout.strip(), expected)
 
     def test_denied_addresses(self):
         network = {"deny_out": ["203.0.113.0/24"], "allow_out": ["203.0.113.2"]}
