@@ -15,12 +15,17 @@ extension CoveyClient {
         do { return try await follow(operation, quiet: quiet, limit: limit) } catch let error as CoveyError
             where error.code == .deadline
         {
-            // The daemon stops waiting for readiness by its own limit, and leaves the VM running.
-            guard let limit, start.duration(to: .now) < limit, let id = MachineID(operation.spec.targetID),
+            guard let limit, let id = MachineID(operation.spec.targetID),
                 [.createMachine, .startMachine, .restartMachine].contains(operation.spec.kind)
             else { throw error }
-            let last = try await awaitBoot(id, within: limit - start.duration(to: .now))
-            if try MachineWait(goal: .ready, limit: nil).reached(last) { return nil }
+            // The daemon stops waiting for readiness by its own limit, and leaves the VM running.
+            let left = limit - start.duration(to: .now)
+            let last = left > .zero ? try await awaitBoot(id, within: left) : try await machines.get("\(id)")
+            if try MachineWait(goal: .ready, limit: nil).reached(last) {
+                // After our own limit, this may still be the run that a restart is stopping.
+                guard left > .zero else { throw error }
+                return nil
+            }
             let name = last.metadata.name
             guard last.status.phase == .running else { throw error }
             throw CoveyError(
