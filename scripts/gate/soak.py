@@ -56,6 +56,7 @@ LONG_SHARDS = {
     "migration": r"\.(QEMUMigration|LongMultiQueue)Tests/",
     "overload": r"\.LongDockerAPITests/overloadedStarts",
     "overload-build": r"\.LongDockerAPITests/overloadedBuild",
+    "overload-forks": r"\.LongDockerAPITests/overloadedForks",
     "package": r"\.LongPackageTests/life",
     "package-install": r"\.LongInstallTests/",
     "package-reboot": r"\.LongPackageTests/reboot",

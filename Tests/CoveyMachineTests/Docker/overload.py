@@ -21,12 +21,8 @@ class Overload(Case):
             )
             self.addCleanup(loop.terminate)
 
-    def test_starts_and_forks(self):
-        run(f"covey image register sshd {os.environ['FIXTURES']}/sshd --init none")
+    def test_starts(self):
         run("covey run --rm busybox true")
-        serve = "mkdir -p /run/sshd; ssh-keygen -A; exec /usr/sbin/sshd -D -o HostKey=/etc/ssh/ssh_host_ed25519_key"
-        run("covey run -d --wait ready -m 128M --name source sshd -- sh -c", serve)
-        eventually(lambda: self.host_key("source"))
         self.start_loops()
 
         def start(number):
@@ -42,9 +38,18 @@ class Overload(Case):
         self.assertEqual([result.stdout for result in results], [f"{number}\n" for number in range(STARTS)], errors)
         self.assertTrue(any("its start is queued" in result.stderr for result in results))
 
+    def test_forks(self):
+        run(f"covey image register sshd {os.environ['FIXTURES']}/sshd --init none")
+        serve = "mkdir -p /run/sshd; ssh-keygen -A; exec /usr/sbin/sshd -D -o HostKey=/etc/ssh/ssh_host_ed25519_key"
+        run("covey run -d --wait ready -m 128M --name source sshd -- sh -c", serve)
+        eventually(lambda: self.host_key("source"))
+        install = 'mkdir -p /etc/covey/fork.d; cd /etc/covey/fork.d; echo "$0" >name; chmod +x name'
+        run("covey exec source -- sh -c", install, "#!/bin/sh\nhostname >/hooked")
+        self.start_loops()
         copies = run(f"covey fork source --count {FORKS}").split()
         keys = {self.host_key(name) for name in ["source", *copies]}
         self.assertEqual(len(keys), FORKS + 1)
+        self.assertEqual([run(f"covey exec {name} -- cat /hooked") for name in copies], copies)
         run("covey rm -f source", *copies)
 
     def test_build(self):

@@ -14,8 +14,11 @@ struct LongDockerAPITests {
     @Test("Dockerfiles build, and a rebuild moves only its new layers")
     func builds() async throws { try await DockerClients.run("builds") }
 
-    @Test("50 starts and 20 forks with an ssh server succeed on an overloaded host")
-    func overloadedStarts() async throws { try await DockerClients.run("overload.Overload.test_starts_and_forks") }
+    @Test("50 starts succeed on an overloaded host")
+    func overloadedStarts() async throws { try await DockerClients.run("overload.Overload.test_starts") }
+
+    @Test("20 forks with an ssh server and a hook succeed on an overloaded host")
+    func overloadedForks() async throws { try await DockerClients.run("overload.Overload.test_forks") }
 
     @Test("a build succeeds on an overloaded host")
     func overloadedBuild() async throws { try await DockerClients.run("overload.Overload.test_build") }
