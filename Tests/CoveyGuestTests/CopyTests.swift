@@ -254,6 +254,20 @@ struct CopyTests {
         }
     }
 
+    @Test("a busy host extends the limit of the hooks")
+    func stretchedHook() async throws {
+        try await withAgent { agent in
+            try makeFolder("\(agent.folder)/fork.d")
+            try put("\(agent.folder)/fork.d/slow", "#!/bin/sh\nsleep 6\ntouch \(agent.folder)/done\n", mode: 0o755)
+            let session = try await agent.idle()
+            try await session.hold()
+            var request = news()
+            request.slowdown = 10
+            try await session.goOn(request)
+            #expect(fileExists("\(agent.folder)/done"))
+        }
+    }
+
     @Test("programs of the user that take too long are ended, and the rest is left out")
     func slowHook() throws {
         let folder = "/tmp/cvy-hook-\(UInt32.random(in: .min ... .max))"

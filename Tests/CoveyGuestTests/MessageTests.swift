@@ -48,6 +48,7 @@ import Testing
     private static var sharing: GuestGoingOn {
         var news = GuestGoingOn(clock: Timestamp(milliseconds: 7), seed: [1])
         news.sharesMemory = true
+        news.slowdown = 7
         return news
     }
 

@@ -25,6 +25,15 @@ import Testing
         #expect(request(6, "b", at: StartQueue.longestTurn) == .admitted)
     }
 
+    @Test("a start keeps its slot longer on a busy host")
+    func stretch() {
+        let queue = StartQueue(slots: 1)
+        WorkClock.$load.withValue(.fixed(slowdown: 4)) {
+            #expect(queue.request(id(1), of: "a", at: .zero) {} == .admitted)
+        }
+        #expect(queue.request(id(2), of: "a", at: StartQueue.longestTurn) {} == .waiting(until: .seconds(120)))
+    }
+
     @Test("a start that waits says so, can be stopped, and runs at its turn")
     func waiting() async throws {
         try await Rig.with { rig in

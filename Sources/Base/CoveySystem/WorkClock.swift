@@ -34,8 +34,11 @@ package struct WorkClock: Clock {
         } while left > .zero
     }
 
+    /// The factor for the present load, from 1 to ``mostSlowdown``.
+    package static var stretch: Double { min(max(slowdown, 1), mostSlowdown) }
+
     /// A limit for the present load, where the wait cannot be extended later.
-    package static func stretched(_ limit: Duration) -> Duration { limit * min(max(slowdown, 1), mostSlowdown) }
+    package static func stretched(_ limit: Duration) -> Duration { limit * stretch }
 
     /// How long to wait before asking again; zero if the limit has passed.
     package static func remaining(of limit: Duration, after elapsed: Duration) -> Duration {

@@ -69,8 +69,9 @@ final class CopyTurn {
         }
         turning = copy.turn
         waiting = [done]
-        let left = CopyTurn.limit - began.duration(to: .now)
-        hook = ForkHook(copy, in: hookFolder, within: max(.zero, min(left, CopyTurn.hookLimit)), defaults, loop: loop) {
+        let left = CopyTurn.limit * news.slowdown - began.duration(to: .now)
+        let limit = max(.zero, min(left, CopyTurn.hookLimit * news.slowdown))
+        hook = ForkHook(copy, in: hookFolder, within: limit, defaults, loop: loop) {
             [weak self] in self?.finish(sharesMemory: news.sharesMemory)
         }
     }

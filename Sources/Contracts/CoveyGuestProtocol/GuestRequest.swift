@@ -70,6 +70,8 @@ package struct GuestGoingOn: Hashable, Sendable {
     /// Whether its memory is one that others began with too: nothing of it can be given back, and the machine need not say
     /// what it does not use.
     package var sharesMemory = false
+    /// The factor by which the host's load extends the time limits of a fork and its hooks.
+    package var slowdown: UInt8 = 1
 
     /// Puts the parts together.
     package init(clock: Timestamp, seed: [UInt8], copy: GuestCopy? = nil) {
@@ -85,8 +87,8 @@ package struct GuestGoingOn: Hashable, Sendable {
 /// whose address is gone are reset; machine id, and host keys of the image's own ssh server; whatever a host had opened
 /// (attached execs, attachments, streams) is cut off, and the output of the other programs restarts at
 /// offset 0; then the executable files of `/etc/covey/fork.d` run, one after another in the order of their names, with
-/// `COVEY_HOSTNAME` and `COVEY_MACHINE_ID`, for at most 5 seconds in all. Only then its programs go on, and only then
-/// ``GuestRequest/goOn(_:)`` is answered, after at most 8 seconds. One of those files that fails, or is ended, is on the console and
+/// `COVEY_HOSTNAME` and `COVEY_MACHINE_ID`, for at most 5 seconds times ``GuestGoingOn/slowdown``. Only then its programs go on, and only then
+/// ``GuestRequest/goOn(_:)`` is answered. One of those files that fails, or is ended, is on the console and
 /// keeps nobody from going on. Where the machine cannot become the copy, that is the answer, and its programs are held
 /// as before. With what it has become in this run already, the machine only lets its programs go on.
 package struct GuestCopy: Hashable, Sendable {

@@ -57,6 +57,7 @@ extension GuestRequest {
                 if copy.staysFrozen { out.put(78, flag: true) }
             }
             if news.sharesMemory { out.put(77, flag: true) }
+            if news.slowdown > 1 { out.put(79, UInt64(news.slowdown)) }
         }
         return out.bytes
     }
@@ -146,6 +147,7 @@ extension GuestRequest {
                 clock: Timestamp(milliseconds: try fields.signed(11) ?? 0), seed: Array(fields.bytes(70) ?? []),
                 copy: try copy(fields))
             news.sharesMemory = try fields.flag(77)
+            news.slowdown = UInt8(clamping: max(try fields.number(79) ?? 1, 1))
             return .goOn(news)
         case _: return nil
         }

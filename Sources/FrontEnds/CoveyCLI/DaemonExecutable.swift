@@ -21,7 +21,7 @@ package enum DaemonExecutable {
     ///
     /// It must be called on the main thread, whose signal mask and parent-death signal the new program inherits.
     ///
-    /// - Returns: The exit code if it cannot be executed; nil if this program is to go on.
+    /// - Returns: The exit code if it cannot be executed; nil if this program is to continue.
     package static func replaceProcess(ifNeededBy arguments: [String]) -> Int32? {
         guard arguments.contains(where: words.contains), Invocation(arguments).command is any HostCommand.Type,
             let own = try? linkTarget("/proc/self/exe")

@@ -2,7 +2,7 @@ internal import CoveySystem
 
 /// The deadline of a polling loop in the guest. Time in which the guest does not run, or is busy, does not count.
 ///
-/// The guest's clock goes on while an overloaded host keeps its vCPU waiting, so the loop counts its own samples instead.
+/// The guest's clock keeps running while an overloaded host keeps its vCPU waiting, so the loop counts its own samples instead.
 struct StallWatch {
     static let interval = Duration.milliseconds(250)
     /// Work that never ends is given up after this multiple of the limit.

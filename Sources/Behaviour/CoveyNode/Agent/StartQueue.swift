@@ -1,4 +1,5 @@
 internal import CoveyModel
+internal import CoveySystem
 internal import Synchronization
 
 /// Limits how many VMs of a node start at once. Tenants take turns, and each one's VMs start in the order of their requests.
@@ -9,7 +10,7 @@ final class StartQueue: Sendable {
         case waiting(until: Duration)
     }
 
-    /// How long one start may keep others waiting.
+    /// How long one start may keep others waiting on an idle host.
     static let longestTurn = Duration.seconds(30)
 
     private struct Waiter {
@@ -66,7 +67,7 @@ final class StartQueue: Sendable {
             var next = state.waiting.removeFirst()
             let waiter = next.waiters.removeFirst()
             if !next.waiters.isEmpty { state.waiting.append(next) }
-            state.starting[waiter.id] = now + Self.longestTurn
+            state.starting[waiter.id] = now + WorkClock.stretched(Self.longestTurn)
             admitted.append(waiter)
         }
         return admitted

@@ -19,7 +19,7 @@ final class StartQueueHook: PreplanHook, AdmissionHook, ReconcileHook {
     func preplan() { isWaiting = false }
 
     func admit(_ machine: VirtualMachine) async throws -> Bool {
-        // The source of a fork stands still until its next run.
+        // The source of a fork is paused until its next run.
         if machine.status.suspended?.template != nil { return true }
         isInQueue = true
         let answer = queue.request(vm.id, of: machine.metadata.tenant, at: vm.clock.uptime()) { [vm] in

@@ -95,6 +95,7 @@ struct GuestSetup {
         var request = GuestGoingOn(clock: vm.clock.now(), seed: vm.node.makeSeed())
         request.sharesMemory = try await run.sharesMemory()
         request.copy = try await copy(of: machine, session)
+        request.slowdown = UInt8(WorkClock.stretch.rounded())
         request.clock = vm.clock.now()
         let sent = vm.clock.uptime()
         try await session.thaw(request, within: .seconds(30))
