@@ -13,13 +13,12 @@ FORKS = 20
 
 
 class Overload(Case):
-    def start_loops(self):
-        # In their own sessions, or the kernel's automatic groups would give them one share together.
-        for _ in range(LOOPS_PER_CORE * os.cpu_count()):
-            loop = self.enterContext(
-                subprocess.Popen(["timeout", "1700", "sh", "-c", "while :; do :; done"], start_new_session=True)
-            )
-            self.addCleanup(loop.terminate)
+    def start_loops(self, per_session=1):
+        """The kernel's automatic groups give each session one share of the CPUs, and all VMs are in one session."""
+        script = " & ".join(["while :; do :; done"] * per_session)
+        for _ in range(LOOPS_PER_CORE * os.cpu_count() // per_session):
+            loops = self.enterContext(subprocess.Popen(["timeout", "1700", "sh", "-c", script], start_new_session=True))
+            self.addCleanup(loops.terminate)
 
     def test_starts(self):
         run("covey run --rm busybox true")
@@ -45,7 +44,8 @@ class Overload(Case):
         eventually(lambda: self.host_key("source"))
         install = 'mkdir -p /etc/covey/fork.d; cd /etc/covey/fork.d; echo "$0" >name; chmod +x name'
         run("covey exec source -- sh -c", install, "#!/bin/sh\nhostname >/hooked")
-        self.start_loops()
+        # With a smaller share than that of two loops, 21 emulated VMs use all of it while they idle.
+        self.start_loops(per_session=2)
         copies = run(f"covey fork source --count {FORKS}").split()
         keys = {self.host_key(name) for name in ["source", *copies]}
         self.assertEqual(len(keys), FORKS + 1)
