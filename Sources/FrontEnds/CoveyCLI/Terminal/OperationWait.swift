@@ -20,14 +20,17 @@ extension CoveyClient {
             else { throw error }
             // The daemon stops waiting for readiness by its own limit, and leaves the VM running.
             let left = limit - start.duration(to: .now)
-            let last = left > .zero ? try await awaitBoot(id, within: left) : try await machines.get("\(id)")
-            if try MachineWait(goal: .ready, limit: nil).reached(last) {
-                // After our own limit, this may still be the run that a restart is stopping.
-                guard left > .zero else { throw error }
-                return nil
+            let last: VirtualMachine?
+            if left > .zero {
+                let machine = try await awaitBoot(id, within: left)
+                if try MachineWait(goal: .ready, limit: nil).reached(machine) { return nil }
+                last = machine
+            } else {
+                // The answer only chooses the wording.
+                last = try? await withDeadline(.seconds(2), "reading the VM") { try await machines.get("\(id)") }
             }
+            guard let last, last.status.phase == .running, !last.isReady else { throw error }
             let name = last.metadata.name
-            guard last.status.phase == .running else { throw error }
             throw CoveyError(
                 .deadline, "vm \(name) was not ready within \(limit.text)",
                 remedy: "it was left running; see covey vm explain \(name)")
