@@ -48,7 +48,11 @@ class Upgrade(unittest.TestCase):
                 self.check_failover,
             ):
                 print(time.strftime("%T"), step.__name__, flush=True)
-                step()
+                try:
+                    step()
+                except AssertionError:
+                    print(self.a.sh("covey vm explain db; covey logs db 2>&1 | tail -30", check=False), file=sys.stderr)
+                    raise
 
     def install(self):
         package = os.environ["COVEY_PACKAGE_PREVIOUS"]
