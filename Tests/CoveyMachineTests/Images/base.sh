@@ -14,4 +14,4 @@ unshare --mount --propagation private --pid --fork --kill-child --mount-proc \
     --essential-hook='mkdir -p "$1/etc/postgresql-common/createcluster.d" &&
         echo create_main_cluster=false >"$1/etc/postgresql-common/createcluster.d/none.conf"' \
     bookworm "$1" "deb $mirror bookworm main"
-cp "$(dirname "$0")"/{*-entrypoint.sh,probe.sh,under-crun.py} "$1/usr/local/bin/"
+install -m 755 "$(dirname "$0")"/{*-entrypoint.sh,probe.sh,under-crun.py} "$1/usr/local/bin/"
