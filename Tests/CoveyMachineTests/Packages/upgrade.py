@@ -18,6 +18,7 @@ from hosts import HERE, Host, Switch, eventually, run
 
 CHECKOUT = HERE.parents[2]
 COMPOSE = 'eval "$(covey docker env)"; docker compose'
+DIAGNOSIS = "covey vm explain db; covey logs db 2>&1 | tail -30; covey logs --console db 2>&1 | tail -60"
 # Task N writes over one connection until more than N nodes are upgraded, so each upgrade meets running and queued tasks.
 TASKS = 5
 TASK = """
@@ -51,7 +52,7 @@ class Upgrade(unittest.TestCase):
                 try:
                     step()
                 except AssertionError:
-                    print(self.a.sh("covey vm explain db; covey logs db 2>&1 | tail -30", check=False), file=sys.stderr)
+                    print(self.a.sh(DIAGNOSIS, check=False), file=sys.stderr)
                     raise
 
     def install(self):
