@@ -87,7 +87,7 @@ package struct GuestGoingOn: Hashable, Sendable {
 /// whose address is gone are reset; machine id, and host keys of the image's own ssh server; whatever a host had opened
 /// (attached execs, attachments, streams) is cut off, and the output of the other programs restarts at
 /// offset 0; then the executable files of `/etc/covey/fork.d` run, one after another in the order of their names, with
-/// `COVEY_HOSTNAME` and `COVEY_MACHINE_ID`, for at most 5 seconds times ``GuestGoingOn/slowdown``. Only then its programs go on, and only then
+/// `COVEY_HOSTNAME` and `COVEY_MACHINE_ID`, for at most 5 seconds times ``GuestGoingOn/slowdown``. Only then do its processes resume, and only then
 /// ``GuestRequest/goOn(_:)`` is answered. One of those files that fails, or is ended, is on the console and
 /// keeps nobody from going on. Where the machine cannot become the copy, that is the answer, and its programs are held
 /// as before. With what it has become in this run already, the machine only lets its programs go on.
