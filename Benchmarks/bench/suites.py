@@ -23,6 +23,7 @@ from .proxy import egress_proxy
 from .quicksand import quicksand
 from .ssh import exec_ssh
 from .services import failover_start, host_loss, service_steps
+from .stacks import sleepers, stack_fork, wake
 from .tasks import metrics, task_rate, task_run
 from .templates import idle_memory, templates
 
@@ -141,6 +142,9 @@ SUITES = {
     "starts": (starts, True, False),
     "forks": (forks, True, False),
     "fork-memory": (fork_memory, True, False),
+    "stack-fork": (stack_fork, False, False),
+    "wake": (wake, False, False),
+    "sleepers": (sleepers, False, False),
     "snapshot-pause": (snapshot_pause, True, False),
     "backups": (backups, True, False),
     "stopped-vms": (stopped_vms, False, False),

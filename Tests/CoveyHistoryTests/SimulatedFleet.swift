@@ -89,7 +89,7 @@ final class SimulatedFleet: Fleet {
         node.change(isMember: true)
     }
 
-    private func node(_ host: String) throws -> SimulatedNode { try #require(nodes.first { $0.name == host }) }
+    func node(_ host: String) throws -> SimulatedNode { try #require(nodes.first { $0.name == host }) }
 
     private func run(_ words: String...) async throws {
         let result = try await Subprocess.run(.name("env"), arguments: Arguments(words), output: .discarded)
@@ -182,10 +182,10 @@ final class SimulatedFleet: Fleet {
         return reply
     }
 
-    func createSecret(_ name: String) async throws {
+    func createSecret(_ name: String, hosts: [HostPattern] = []) async throws {
         let keys = NodeKeyRing(directory: "\(directory)/secret-keys", peers: nil)
         _ = try await SecretVault(try await etcd.open(etcd.store), keys: keys).create(
-            .standard, name: name, labels: [:], spec: SecretSpec(hosts: []), value: SecretValue("value"),
+            .standard, name: name, labels: [:], spec: SecretSpec(hosts: hosts), value: SecretValue("value"),
             requestID: "\(UUID())")
     }
 

@@ -36,6 +36,7 @@ final class SimulatedNode: Sendable {
     /// Whether its VMs get interfaces.
     let hasNetworks: Bool
     let machine = SimulatedHost()
+    let networks = SimulatedNetworks()
     let instance = InstanceID(random: 1)
     let isSlow = Atomic(false)
     private let state = Mutex(State())

@@ -8,6 +8,8 @@ import Synchronization
 
 /// A node in memory: programs echo, logs are fixed, leaks can be purged.
 final class FakeGateway: NodeGateway {
+    func obstacleToStackFork(on node: NodeID, _ machine: VirtualMachine) async throws -> String? { nil }
+
     let backupEngine = SimulatedBackupEngine()
 
     struct State {

@@ -35,6 +35,7 @@ final class HostCarrier: Sendable {
     let hostFirewall: HostFirewall
     let flows: FlowSweep
     let refusals: Refusals
+    let standIns: StandIns
     private let folder: String
     private let spare: Int
     private let beforeStep: BeforeStep
@@ -57,6 +58,7 @@ final class HostCarrier: Sendable {
         firewall = Firewall(names, beforeStep: beforeStep)
         hostFirewall = HostFirewall(instance: names.instance, directory: folder)
         refusals = Refusals(names)
+        standIns = StandIns(names)
         flows = FlowSweep(folder: runFolder ?? folder)
     }
 
@@ -96,8 +98,12 @@ final class HostCarrier: Sendable {
             }
             // The same state is applied again only to undo what other programs have changed.
             pass.repairs = wanted == state.wanted
+            // Before their ports are opened, so that the first connection finds them.
+            try standIn(for: wanted, &pass, present, &links)
             let rules = try protect(wanted, &pass, &state, hasLeft: plan.hasLeft, hasIPv6: hasIPv6)
-            try sweep(FlowPlan(rules, networks: wanted.networks), present, addresses, repairs: pass.repairs)
+            try sweep(
+                FlowPlan(rules, networks: wanted.networks, sleepers: wanted.sleepers), present, addresses,
+                repairs: pass.repairs)
             for network in wanted.networks {
                 guard let overlay = wanted.overlay, let bridge = pass.bridges[network.id] else { continue }
                 do { try links.ensureTunnel(network, on: bridge, overlay) } catch { pass.failed(network, error) }
@@ -117,6 +123,21 @@ final class HostCarrier: Sendable {
             attend(plan, &pass, &state)
             reconcileHostFirewall()
             return Carried(problems: pass.problems, taps: taps)
+        }
+    }
+
+    private func standIn(for wanted: NetworkState, _ pass: inout Pass, _ present: [HostLink], _ links: inout HostLinks)
+        throws
+    {
+        try standIns.keep(Set(pass.bridges.keys), &links)
+        let taps = Dictionary(pass.taps.map { ($0.tap.interface.key, $0.name) }) { first, _ in first }
+        for network in wanted.networks {
+            guard let bridge = pass.bridges[network.id] else { continue }
+            do { try standIns.reconcile(network, on: bridge, in: wanted, present: present, taps: taps, &links) } catch {
+                for sleeper in wanted.sleepers where sleeper.network == network.id && taps[sleeper.key] == nil {
+                    pass.failed(sleeper, error)
+                }
+            }
         }
     }
 
@@ -157,8 +178,12 @@ final class HostCarrier: Sendable {
         var plan = FirewallPlan(networks, names: names, hasIPv6: hasIPv6)
         for (tap, name) in pass.taps { plan.add(tap.interface, tap: name) }
         plan.nodes = wanted.overlay.map { Overlay(local: $0.local, peers: $0.peers) }
+        let tapped = Set(pass.taps.map(\.tap.interface.key))
+        let sleepers = wanted.sleepers.filter { !tapped.contains($0.key) && pass.bridges[$0.network] != nil }
+        plan.isolatedSleepers = Set(sleepers.filter(\.isIsolated).flatMap(\.addresses))
         plan.ports = hold(
-            &pass, &state, restricted: Set(wanted.networks.filter { $0.reach != nil }.map(\.id)), hasIPv6: hasIPv6)
+            pass.taps.map(\.tap.interface) + sleepers, &pass, &state,
+            restricted: Set(wanted.networks.filter { $0.reach != nil }.map(\.id)), hasIPv6: hasIPv6)
         plan.clusterPorts = wanted.clusterPorts
         plan.proxy = wanted.proxy
         plan.heldClusterPorts = holdClusterPorts(&state)
@@ -200,7 +225,7 @@ final class HostCarrier: Sendable {
     }
 
     private func isOurs(_ link: String) -> Bool {
-        [names.bridgePrefix, names.tapPrefix, names.tunnelPrefix].contains(where: link.hasPrefix)
+        [names.bridgePrefix, names.tapPrefix, names.tunnelPrefix, names.standInPrefix].contains(where: link.hasPrefix)
     }
 
     private func settings(_ state: inout State) throws -> HostSettings {
@@ -220,15 +245,17 @@ final class HostCarrier: Sendable {
     }
 
     /// - Parameter restricted: The networks whose tenants are not told who else uses the host.
-    private func hold(_ pass: inout Pass, _ state: inout State, restricted: Set<NetworkID>, hasIPv6: Bool)
+    private func hold(
+        _ interfaces: [HostedInterface], _ pass: inout Pass, _ state: inout State, restricted: Set<NetworkID>,
+        hasIPv6: Bool
+    )
         -> [FirewallPlan.Port]
     {
         var led: [FirewallPlan.Port] = []
         var owners: [PortHolds.Place: String] = [:]
-        let places = pass.taps.flatMap { $0.tap.interface.ports.map { PortHolds.Place($0) } }
+        let places = interfaces.flatMap { $0.ports.map { PortHolds.Place($0) } }
         state.holds.keep(Set(places).union(state.clusterPlaces))
-        for (tap, _) in pass.taps {
-            let interface = tap.interface
+        for interface in interfaces {
             for port in interface.ports {
                 let place = PortHolds.Place(port)
                 do {
@@ -398,6 +425,7 @@ extension HostCarrier {
     func uninstall() throws {
         try state.withLock { state in
             var links = try HostLinks(names, beforeStep: beforeStep)
+            try standIns.keep([], &links)
             let all = try links.links().filter {
                 names.isOurs($0) || names.isHalfMade(bridge: $0) || names.isTunnel($0)
             }

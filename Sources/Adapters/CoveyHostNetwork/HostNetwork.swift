@@ -6,7 +6,7 @@ internal import CoveySystem
 ///
 /// All work is done on threads that may block. Whatever is left by an end at any instant is mended by the next
 /// ``apply(_:)``, and taken away by ``uninstall()``.
-package actor HostNetwork: NetworkHost, ConnectionSource {
+package actor HostNetwork: NetworkHost, ConnectionSource, TrafficWatch {
     private let carrier: HostCarrier
     private let pool = BlockingPool("covey-network")
     private let namespace: NetworkNamespace?
@@ -14,6 +14,8 @@ package actor HostNetwork: NetworkHost, ConnectionSource {
     private var waiting: [CheckedContinuation<[NetworkProblem], any Error>] = []
     private var worker: Task<Void, Never>?
     private var taps: [InterfaceKey: String] = [:]
+    /// The MAC addresses of frames that this node or another has routed.
+    private var routers: Set<MACAddress> = []
     private var poolProblem: String?
 
     /// The networks of an instance; nothing is touched before the first call.
@@ -70,6 +72,18 @@ package actor HostNetwork: NetworkHost, ConnectionSource {
         (try? await run { try $0.refusals.take(name: $0.flows.name) }) ?? [:]
     }
 
+    package nonisolated var wakeRequests: AsyncStream<WakeRequest> { carrier.standIns.requests.stream }
+
+    package func takeSenders() async throws -> [MachineID: Set<TrafficSender>] {
+        let machines = Dictionary(taps.map { ($0.value, $0.key.machine) }) { first, _ in first }
+        var senders: [MachineID: Set<TrafficSender>] = [:]
+        for (tap, mac) in try await run({ try $0.firewall.takeSenders() }) {
+            guard let machine = machines[tap] else { continue }
+            senders[machine, default: []].insert(routers.contains(mac) ? .routed : .neighbour(mac))
+        }
+        return senders
+    }
+
     package func holders(_ ports: [PublishedPort]) async throws -> [PortHolder] {
         try await run { try $0.holders(ports) }
     }
@@ -101,6 +115,7 @@ package actor HostNetwork: NetworkHost, ConnectionSource {
                 do {
                     let carried = try await run { try $0.apply(state) }
                     taps = carried.taps
+                    routers = Set(state.relays + state.networks.map { HostNames.mac($0.id) })
                     for caller in callers { caller.resume(returning: carried.problems) }
                 } catch {
                     for caller in callers { caller.resume(throwing: CoveyError.wrapping(error)) }

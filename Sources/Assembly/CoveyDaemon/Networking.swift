@@ -62,7 +62,7 @@ private struct AnswerRecorder: AnswerListener {
 
 /// The host as a daemon has it: openings by name may have gone with each change, so that what a name names is opened
 /// anew when it is asked; facts are looked at once in a while, though every creation of a machine asks.
-private struct DaemonNetwork: NetworkHost {
+private struct DaemonNetwork: NetworkHost, TrafficWatch {
     private static let lifetime = Duration.seconds(10)
 
     let base: HostNetwork
@@ -90,6 +90,8 @@ private struct DaemonNetwork: NetworkHost {
     func figures() async throws -> [InterfaceKey: InterfaceFigures] { try await base.figures() }
     func holders(_ ports: [PublishedPort]) async throws -> [PortHolder] { try await base.holders(ports) }
     func uninstall() async throws { try await base.uninstall() }
+    var wakeRequests: AsyncStream<WakeRequest> { base.wakeRequests }
+    func takeSenders() async throws -> [MachineID: Set<TrafficSender>] { try await base.takeSenders() }
 }
 
 extension ResolvedRoute {

@@ -16,7 +16,7 @@ extension LocalGateway {
         try await check(node, machine)
         let id = machine.metadata.id
         let seats = agent.consoles
-        if !query.readOnly { try await checkInput(id) }
+        if !query.readOnly { try await agent.whileAwake(machine) { try await checkInput(id) } }
         let updates = seats.updates()
         let visitor = seats.enter(id, who: query.who, asks: !query.readOnly, takes: query.takes)
         defer { seats.leave(visitor) }

@@ -31,7 +31,7 @@ extension LocalGateway {
         let hangsUp = !command.detach && !command.program.terminal
         var started: ExecChannel?
         do {
-            let channel = try await agent.exec(id, request)
+            let channel = try await agent.whileAwake(machine) { try await agent.exec(id, request) }
             started = channel
             try await output(.started(command.id, pid: channel.pid))
             if command.detach, !command.options.follows { return }
@@ -90,7 +90,7 @@ extension LocalGateway {
             return item
         }
         let isStrict = command.recent == nil && (command.stdoutOffset != nil || command.stderrOffset != nil)
-        try await agent.visits.during(machine.metadata.id) {
+        try await agent.visiting(machine) {
             try await ExecRelay(channel: channel).run(
                 input: ordered, hangUp: false, skip: skip, isStrict: isStrict, caughtUp: caughtUp,
                 output: output)

@@ -10,7 +10,7 @@ extension LocalGateway {
         output: @escaping @Sendable (ExecOutput) async throws -> Void
     ) async throws {
         try await check(node, machine)
-        try await agent.visits.during(machine.metadata.id) {
+        try await agent.visiting(machine) {
             try await serve(machine, access, id: id, input: input, output: output)
         }
     }

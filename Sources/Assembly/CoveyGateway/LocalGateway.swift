@@ -54,7 +54,7 @@ package struct LocalGateway: NodeGateway {
         output: @escaping @Sendable (MachineStreamOutput) async throws -> Void
     ) async throws {
         try await check(node, machine)
-        try await agent.visits.during(machine.metadata.id) {
+        try await agent.visiting(machine) {
             try await agent.stream(machine, purpose, input: input, output: output)
         }
     }
@@ -66,7 +66,12 @@ package struct LocalGateway: NodeGateway {
 
     package func signal(on node: NodeID, _ machine: VirtualMachine, exec: String, signal: Int32) async throws {
         try await check(node, machine)
-        try await agent.signal(machine.metadata.id, exec: exec, signal)
+        try await agent.whileAwake(machine) { try await agent.signal(machine.metadata.id, exec: exec, signal) }
+    }
+
+    package func obstacleToStackFork(on node: NodeID, _ machine: VirtualMachine) async throws -> String? {
+        try await check(node, machine)
+        return try await agent.stackForks.obstacleToMemory(of: machine)
     }
 
     package func leaks(on node: NodeID) async throws -> [Leak] {

@@ -74,6 +74,10 @@ package struct Controllers: Sendable {
                 )
                 .run()
             }
+            group.addTask {
+                try await StackRemover(repositories: repositories, node: node, now: now, clock: clock, logger: logger)
+                    .run()
+            }
             group.addTask { try await repositories.successors.finishAll(clock: clock) }
             if isShared {
                 group.addTask { try await assignVoters(repositories.nodes) }

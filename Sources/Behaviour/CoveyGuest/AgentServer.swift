@@ -273,7 +273,9 @@ package final class AgentServer {
             guard hello.configured else { throw CoveyError(.conflict, "the VM is not configured") }
             if case .mountDisk = request { try MachineDisks.plug(mount) } else { try MachineDisks.release(mount) }
         case .listeningPorts: reply.ports = ListeningSockets.all()
-        case .usage: reply.usage = try MachineUsage.read()
+        case .usage:
+            reply.usage = try MachineUsage.read()
+            reply.usage?.probeMilliseconds = health.probeTime.wholeMilliseconds
         case .stream(let request, let attachment):
             guard hello.configured else { throw CoveyError(.conflict, "the VM is not configured") }
             reply.attached = try streams.open(request, attachment, defaults)

@@ -105,6 +105,8 @@ package struct GuestCopy: Hashable, Sendable {
     /// Stops before the hooks, with the processes still frozen. A repeat without it only changes the host name, runs the
     /// hooks and thaws. Only for agents with ``GuestAbilities/warmUp``.
     package var staysFrozen = false
+    /// The VMs that were forked with it. Only its connections with these and with itself continue.
+    package var peers: [IPAddress] = []
 
     /// Puts the parts together.
     package init(identity: String, hostname: String, network: GuestNetwork? = nil) {

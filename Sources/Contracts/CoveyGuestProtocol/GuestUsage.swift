@@ -12,6 +12,9 @@ package struct GuestUsage: Hashable, Sendable {
     package var cached: Int64?
     package var diskTotal: Int64?
     package var diskUsed: Int64?
+    /// The time that its CPUs have worked since the boot, and that health probes have taken. Older agents report none.
+    package var busyMilliseconds: Int64?
+    package var probeMilliseconds: Int64?
 
     /// Nil for an older agent.
     package var sample: GuestSample? {
@@ -39,6 +42,8 @@ extension GuestUsage {
         out.put(4, signed: cached)
         out.put(5, signed: diskTotal)
         out.put(6, signed: diskUsed)
+        out.put(7, signed: busyMilliseconds)
+        out.put(8, signed: probeMilliseconds)
     }
 
     init(_ fields: FieldReader) throws(FrameFault) {
@@ -47,6 +52,8 @@ extension GuestUsage {
             available: ByteCount(try fields.number(2, as: Int64.self) ?? 0),
             load: Double(try fields.number(3, as: UInt32.self) ?? 0) / 100)
         (cached, diskTotal, diskUsed) = (try fields.signed(4), try fields.signed(5), try fields.signed(6))
+        busyMilliseconds = try fields.signed(7)
+        probeMilliseconds = try fields.signed(8)
     }
 }
 

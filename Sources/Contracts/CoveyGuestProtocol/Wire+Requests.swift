@@ -55,6 +55,7 @@ extension GuestRequest {
                 if copy.run != 0 { out.put(75, signed: copy.run) }
                 if copy.isItself { out.put(76, flag: true) }
                 if copy.staysFrozen { out.put(78, flag: true) }
+                for peer in copy.peers { out.put(69, peer) }
             }
             if news.sharesMemory { out.put(77, flag: true) }
             if news.slowdown > 1 { out.put(79, UInt64(news.slowdown)) }
@@ -160,6 +161,7 @@ extension GuestRequest {
         copy.run = try fields.signed(75) ?? 0
         copy.isItself = try fields.flag(76)
         copy.staysFrozen = try fields.flag(78)
+        for peer in fields.list(69) { copy.peers.append(try IPAddress(octets: peer)) }
         return copy
     }
 }

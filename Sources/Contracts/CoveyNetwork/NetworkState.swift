@@ -6,6 +6,9 @@ package struct NetworkState: Hashable, Sendable {
     package var networks: [HostedNetwork]
     /// Interfaces of machines that run, or are about to.
     package var interfaces: [HostedInterface]
+    /// Interfaces of VMs that sleep or are waking. Their ports stay open, and the host answers for their addresses and
+    /// keeps what is sent to them, until they leave this list. A waking one is among ``interfaces`` too.
+    package var sleepers: [HostedInterface] = []
     /// The tunnels of those networks; nil outside a cluster, and without networks.
     package var overlay: Overlay?
     /// Nil if no VM has one. Their networks are among ``networks``.
@@ -92,6 +95,8 @@ package struct HostedInterface: Hashable, Sendable {
     package var isIsolated = false
     /// Whether it may connect to the host, whatever its network allows.
     package var reachesHost = false
+    /// Whether ``TrafficWatch/takeSenders()`` reports what it receives.
+    package var isWatched = false
     /// The TCP ports that go through the egress proxy, beside all TCP that a name rule allows; nil if nothing does.
     package var proxiedPorts: [UInt16]?
     /// See ``MachineSpec/hasTenantCA``.

@@ -14,6 +14,9 @@ struct SandboxOptions: Codable, Sendable {
     /// The `Host` that its servers see; `${PORT}` stands for the port.
     let hostMask: String?
 
+    /// The time to live after a request has resumed it.
+    var resumedTimeout: Duration { .seconds(min(max(timeoutSeconds, 300), 365 * 86400)) }
+
     init(_ body: Fields) throws {
         try body.allow(
             "templateID", "timeout", "metadata", "envVars", "cpuCount", "memoryMB", "autoPause", "autoPauseMemory",

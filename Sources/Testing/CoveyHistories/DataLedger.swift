@@ -46,6 +46,15 @@ struct DataLedger {
         case .exposes(let name):
             for name in records.byproducts + [name] { resources[name]?.isExpendable = true }
         case .deletes(let name): resources[name]?.isReleased = true
+        case .forksStack(let stack, let copy):
+            for (original, name) in records.names(ofStack: stack, as: copy) {
+                expect(.creates(name, copying: original), in: records)
+            }
+        case .removesStack(let stack):
+            let owned = records.machines.filter { $0.metadata.labels.stackName == stack }
+            let volumes = records.volumes.filter { $0.metadata.labels.stackName == stack }.map(\.metadata.name)
+            let anonymous = owned.flatMap(\.spec.declaredVolumes).filter(\.anonymous).map(\.volume)
+            for name in owned.map(\.metadata.name) + volumes + anonymous { expect(.deletes(name), in: records) }
         case .reverts(let name, let snapshot):
             for disk in records.machine(name).map(records.disks)?.values ?? [:].values {
                 let markers = disk == name ? allowed(snapshot) : resources[snapshot]?.volumes[disk]

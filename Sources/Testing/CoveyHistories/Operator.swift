@@ -42,7 +42,13 @@ struct Operator {
         switch step.action {
         case .covey(_, let effect):
             ledger.expect(effect, in: records)
-            return try await run(step)
+            let reply = try await run(step)
+            if case .forksStack(let stack, let copy) = effect, reply?.code != 0 {
+                for name in records.names(ofStack: stack, as: copy).values {
+                    ledger.expect(.deletes(name), in: records)
+                }
+            }
+            return reply
         case .launch(let words):
             if hosts[host]?.isServing == true, hasQuorum { try await fleet.launch(words, on: host) }
         case .replace(let replacement): return try await replace(replacement, on: host)

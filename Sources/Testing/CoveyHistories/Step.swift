@@ -10,6 +10,8 @@ struct Step: Sendable, CustomStringConvertible {
         case exposes(String)
         case deletes(String)
         case reverts(String, to: String)
+        case forksStack(String, as: String)
+        case removesStack(String)
     }
 
     /// Commands that put a new VM in the place of another. They end with the first that fails.

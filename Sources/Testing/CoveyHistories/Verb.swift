@@ -26,7 +26,8 @@ package struct Verb: Sendable {
 
     /// Everything that a history is made of.
     package static let all = [
-        machines, copies, volumes, backups, artifacts, lifetimes, services, replacements, nodes, overlaps, faults,
+        machines, copies, volumes, backups, artifacts, lifetimes, services, replacements, stacks, nodes, overlaps,
+        faults,
     ]
     .flatMap(\.self)
 }

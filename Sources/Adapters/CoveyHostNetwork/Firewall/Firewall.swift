@@ -108,6 +108,11 @@ final class Firewall: Sendable {
             + "add \(element) timeout \(seconds)s comment \"\(mark)\" }\n"
     }
 
+    /// See ``Senders/take(from:)``.
+    func takeSenders() throws -> [(tap: String, sender: MACAddress)] {
+        try state.withLock { _ in try Senders.take(from: names.table) }
+    }
+
     /// Takes it all away.
     func remove() throws {
         try state.withLock { state in

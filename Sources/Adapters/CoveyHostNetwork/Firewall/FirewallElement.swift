@@ -57,6 +57,13 @@ extension FirewallPlan.Machine {
 }
 
 extension FirewallPlan {
+    /// The elements that belong to no tap.
+    var taplessElements: Set<FirewallElement> { portElements.union(isolatedSleepers.map(Self.isolation)) }
+
+    private static func isolation(_ address: IPAddress) -> FirewallElement {
+        FirewallElement(family: .routed, set: address.isVersion6 ? "isolated6" : "isolated4", key: [.address(address)])
+    }
+
     /// The elements of all published ports. Several ports can lead to one guest port, and share its element.
     var portElements: Set<FirewallElement> {
         Set(
@@ -101,9 +108,9 @@ extension FirewallPlan {
 
     private func isolation(of machine: Machine) -> [FirewallElement] {
         guard machine.interface.isIsolated else { return [] }
-        return addresses(machine).map {
-            FirewallElement(family: .routed, set: $0.isVersion6 ? "isolated6" : "isolated4", key: [.address($0)])
-        } + [FirewallElement(family: .bridged, set: "isolated", key: [.interface(machine.tap)])]
+        return addresses(machine).map(Self.isolation) + [
+            FirewallElement(family: .bridged, set: "isolated", key: [.interface(machine.tap)])
+        ]
     }
 
     /// An interface's elements, except those of published ports and rate limits.
@@ -121,12 +128,14 @@ extension FirewallPlan {
                     family: .routed, set: "egress" + version, key: key, value: .goto(chain: machine.policy.chain)),
             ]
         }
-        var own: [(String, FirewallElement.Field)] = [
-            ("own_mac", .mac(interface.mac)), ("own4", .address(.v4(interface.address))),
-        ]
-        for case let address? in [IPv6Address.linkLocal(interface.mac), interface.address6] {
-            own += [("own6", .address(.v6(address))), ("targets6", .payload(address))]
+        var own: [(String, FirewallElement.Field)] = [("own_mac", .mac(interface.mac))]
+        for address in [.v6(.linkLocal(interface.mac))] + interface.addresses + machine.formerAddresses {
+            switch address {
+            case .v4: own.append(("own4", .address(address)))
+            case .v6(let six): own += [("own6", .address(address)), ("targets6", .payload(six))]
+            }
         }
+        if interface.isWatched { own.append((Senders.watchedSet, .mac(interface.mac))) }
         elements += isolation(of: machine) + hostAccess(of: machine) + diversion(of: machine)
         elements += own.map { FirewallElement(family: .bridged, set: $0, key: [tap, $1]) }
         elements.append(

@@ -15,6 +15,8 @@ struct FirewallPlan: Hashable, Sendable {
         var bridge: String
         /// What it reaches outside.
         var policy: FirewallPolicy
+        /// See ``NetworkSpec/formerAddresses(of:)``.
+        var formerAddresses: [IPAddress] = []
     }
 
     /// A published port that leads to a machine.
@@ -33,6 +35,8 @@ struct FirewallPlan: Hashable, Sendable {
     var machines: [Machine] = []
     /// The ports that are held and lead to machines.
     var ports: [Port] = []
+    /// The addresses of isolated VMs that sleep, and so have no tap.
+    var isolatedSleepers: Set<IPAddress> = []
     /// The cluster ports; nil if there are none.
     var clusterPorts: ClusterPorts?
     /// Those of them that this node holds, and therefore forwards.
@@ -64,7 +68,8 @@ struct FirewallPlan: Hashable, Sendable {
         machines.append(
             Machine(
                 tap: tap, number: number, interface: interface, bridge: names.bridge(network.id),
-                policy: FirewallPolicy(interface.egress ?? network.spec.egress, proxiedPorts: interface.proxiedPorts)))
+                policy: FirewallPolicy(interface.egress ?? network.spec.egress, proxiedPorts: interface.proxiedPorts),
+                formerAddresses: interface.formerAddresses(on: network.spec)))
     }
 
     /// The addresses of a machine that are carried.

@@ -11,7 +11,8 @@ enum FirewallRules {
         let proxy = ProxyRules(plan: plan, ours: ours)
         let translated = clusterPorts.chains + ports() + translation(ours, clusterPorts) + proxy.chains
         return forwarding(ours) + policies(plan, ours) + toHost(ours) + translated
-            + unforwarded(plan) + restrictions(plan, ours) + (plan.nodes.map { cluster($0, ours) } ?? [])
+            + unforwarded(plan) + restrictions(plan, ours) + formerBlocks(plan)
+            + (plan.nodes.map { cluster($0, ours) } ?? [])
     }
 
     /// Drops what the host routes between its own links only because Covey turned forwarding on.
@@ -50,6 +51,27 @@ enum FirewallRules {
             + ["iifname != \(ours) accept", "oifname \(ours) accept", "ct direction reply accept"]
             + restricted.flatMap { rules([$0.bridge], $0.network.reach?.allowed ?? [], "accept") }
             + rules(restricted.map(\.bridge), AddressPolicy.privateBlocks, "goto deny") + ["}"]
+    }
+
+    /// Keeps the former addresses of a stack's copy on its bridge. Tracked, its packets would pass for the original's.
+    private static func formerBlocks(_ plan: FirewallPlan) -> [String] {
+        var untracked: [String] = []
+        var input: [String] = []
+        var forward: [String] = []
+        for (bridge, network) in plan.networks {
+            for block in network.spec.formerBlocks {
+                let from = "iifname \"\(bridge)\" \(block.address.isVersion6 ? "ip6" : "ip")"
+                let out = "oifname != \"\(bridge)\""
+                untracked.append("\(from) saddr \(block) notrack")
+                input.append("\(from) saddr \(block) drop")
+                forward += ["\(from) saddr \(block) \(out) drop", "\(from) daddr \(block) \(out) goto deny"]
+            }
+        }
+        guard !untracked.isEmpty else { return [] }
+        let chains = [("prerouting", "raw", untracked), ("input", "-3", input), ("forward", "-3", forward)]
+        return chains.flatMap { hook, priority, rules in
+            ["chain former_\(hook) {", "type filter hook \(hook) priority \(priority); policy accept;"] + rules + ["}"]
+        }
     }
 
     /// A VM's packets leave with its node's address. If they reached another node, they could pass for tunnel packets.
@@ -278,6 +300,7 @@ enum FirewallRules {
             "}",
             "chain after {", "type filter hook postrouting priority 0; policy accept;",
             "oifname \(ours) limit name oifname map @receiving_packets drop",
+            Senders.rule,
             "}",
         ] + isolation(plan) + (plan.nodes == nil ? [] : tunnels(plan))
     }

@@ -34,7 +34,7 @@ struct FirewallScript {
     private init(plan: FirewallPlan, contents: FirewallContents) {
         self.plan = plan
         self.contents = contents
-        let all = plan.machines.flatMap(plan.elements) + plan.portElements.sorted { $0.text < $1.text }
+        let all = plan.machines.flatMap(plan.elements) + plan.taplessElements.sorted { $0.text < $1.text }
         elements = Dictionary(grouping: all, by: \.set).mapValues { $0.map(\.text) }
     }
 
@@ -48,7 +48,7 @@ struct FirewallScript {
             lines.append("flush table \(name)")
             guard let there = contents.tables[family] else { continue }
             for set in there.sets.sorted() where !set.hasPrefix("o4_") && !set.hasPrefix("o6_") {
-                if !Refusals.sets.contains(set) { lines.append("flush set \(name) \(set)") }
+                if !Refusals.sets.contains(set), set != Senders.set { lines.append("flush set \(name) \(set)") }
             }
             for map in there.maps.sorted() { lines.append("flush map \(name) \(map)") }
             let wanted = Set(shapeSets)
@@ -199,6 +199,8 @@ extension FirewallScript {
         for (name, type) in [("own_mac", "ether_addr"), ("own4", "ipv4_addr"), ("own6", "ipv6_addr")] {
             set(name, "ifname . \(type)", elements[name] ?? [])
         }
+        set(Senders.watchedSet, "ifname . ether_addr", elements[Senders.watchedSet] ?? [])
+        lines += Senders.declarations
         lines.append("set targets6 { typeof iifname . @th,64,128")
         if let targets = elements["targets6"] { lines.append("elements = { \(targets.joined(separator: ", ")) }") }
         lines.append("}")

@@ -18,6 +18,18 @@ extension FirewallUpdate {
         try socket.perform(batch: [begin] + messages + [end], "table \(table)")
     }
 
+    /// Asks for the elements of a set.
+    static func listing(of set: String, _ family: FirewallContents.Family, in table: String) -> NetlinkMessage {
+        start(13, .dump, family, table, set)
+    }
+
+    /// The keys in one answer to ``listing(of:_:in:)``.
+    static func keys(in answer: NetlinkAnswer) -> [ArraySlice<UInt8>]? {
+        answer.attributes(after: 4).first { $0.type == 3 }?.nested.compactMap { element in
+            element.nested.first { $0.type == 1 }?.nested.first?.value
+        }
+    }
+
     private func message(_ table: String) -> NetlinkMessage {
         switch self {
         case .add(let element): Self.message(12, .create, element, element.keyAttribute + element.valueAttribute, table)

@@ -11,6 +11,7 @@ enum FirewallUpdate: Equatable {
     static func steps(from old: FirewallPlan, to new: FirewallPlan) -> [FirewallUpdate]? {
         var rest = old
         (rest.machines, rest.ports) = (new.machines, new.ports)
+        rest.isolatedSleepers = new.isolatedSleepers
         guard rest == new, Set(old.ruled) == Set(new.ruled), old.diverting == new.diverting else { return nil }
         let (before, after) = (Set(old.machines.map(\.unnamed)), Set(new.machines.map(\.unnamed)))
         let (gone, added) = (before.subtracting(after), after.subtracting(before))
@@ -27,7 +28,10 @@ enum FirewallUpdate: Equatable {
             }
         }
         var (had, has) = (Set(gone.flatMap(old.elements)), Set(added.flatMap(new.elements)))
-        if old.ports != new.ports { (had, has) = (had.union(old.portElements), has.union(new.portElements)) }
+        if old.ports != new.ports || old.isolatedSleepers != new.isolatedSleepers {
+            had.formUnion(old.taplessElements)
+            has.formUnion(new.taplessElements)
+        }
         // An element refers to its counter, so it is deleted first and added last.
         var steps = had.subtracting(has).map(FirewallUpdate.delete)
         steps += counters(of: gone, except: added).map { .deleteCounter($0, $1) }

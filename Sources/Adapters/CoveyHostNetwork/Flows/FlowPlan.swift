@@ -15,17 +15,18 @@ struct FlowPlan: Sendable {
     let forwardPorts: [UInt16]
 
     /// Extracts it from the plan of some networks.
-    init(_ plan: FirewallPlan, networks: [HostedNetwork]) {
+    ///
+    /// - Parameter sleepers: They keep their flows, such as the one that wakes them.
+    init(_ plan: FirewallPlan, networks: [HostedNetwork], sleepers: [HostedInterface] = []) {
         self.networks = networks
         routes = PortRoutes(plan)
         forwardPorts = plan.proxy?.all.compactMap(\.forward) ?? []
         backends = Set(plan.clusterPorts?.backends.map(\.address) ?? [])
         var owners: [IPAddress: FlowHistory.Owner] = [:]
-        for machine in plan.machines {
-            let interface = machine.interface
+        for interface in sleepers + plan.machines.map(\.interface) {
             guard let network = networks.first(where: { $0.id == interface.network }) else { continue }
             let owner = FlowHistory.Owner(key: interface.key, policy: interface.egress ?? network.spec.egress)
-            for address in plan.addresses(machine) { owners[address] = owner }
+            for address in interface.addresses where plan.hasIPv6 || !address.isVersion6 { owners[address] = owner }
         }
         self.owners = owners
     }

@@ -75,6 +75,12 @@ struct HostNames: Hashable, Sendable {
         return String(repeating: "0", count: 6 - text.count) + text
     }
 
+    /// What the names of the taps begin with that stand in for sleeping VMs.
+    var standInPrefix: String { "s\(instance)" }
+
+    /// The tap that stands in for a network's sleeping VMs.
+    func standIn(_ network: NetworkID) -> String { standInPrefix + network.tail(6) }
+
     /// What the names of VXLAN devices begin with.
     var tunnelPrefix: String { "x\(instance)" }
 

@@ -21,6 +21,13 @@ enum TapDevice {
         }
     }
 
+    /// Makes a tap that ends with its descriptor. Errors: as ``make(_:owner:isMultiQueue:prepare:)``.
+    static func makeTemporary(_ name: String) throws(SystemError) -> FileDescriptor {
+        let tun = try openFile("/dev/net/tun", .readWrite)
+        try check("ioctl TUNSETIFF", name) { covey_attach_tap(tun.raw, name, 1, 0) }
+        return tun
+    }
+
     /// Opens a tap as a VMM does, with virtio headers. Errors: `EBUSY` where a VMM holds it.
     static func open(_ name: String, isMultiQueue: Bool = false) throws(SystemError) -> FileDescriptor {
         let tun = try openFile("/dev/net/tun", .readWrite)

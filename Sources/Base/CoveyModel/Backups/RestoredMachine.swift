@@ -59,6 +59,7 @@ package struct RestoredMachine: Sendable {
         request.startAtBoot = false
         request.claimsAtStart = false
         request.idleStop = nil
+        request.idle = nil
         request.removeWhenStopped = true
         request.ttl = limit
         notes = []

@@ -40,6 +40,7 @@ package enum OperationKind: String, Codable, Sendable, CaseIterable {
     case migrateMachine
     case backUpMachine
     case backUpStack
+    case forkStack
 }
 
 extension OperationKind {
@@ -69,6 +70,8 @@ package struct OperationSpec: Hashable, Codable, Sendable {
     package var backup: BackupRequest?
     /// The parameters of a stack's backup, which only nodes read; nil for other kinds.
     package var stackBackup: StackBackupRequest?
+    /// A node's part in the fork of a stack, which only nodes read; nil for other kinds.
+    package var stackFork: StackForkShare?
 
     /// Makes a spec.
     package init(

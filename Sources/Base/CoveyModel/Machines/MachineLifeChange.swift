@@ -5,7 +5,9 @@ package struct MachineLifeChange: Hashable, Sendable {
     /// When it is deleted.
     package var expiry: ExpiryChange?
     /// After how long without use it is stopped.
-    package var idleStop: IdleStopChange?
+    package var idleStop: IdleChange?
+    /// After how long without use it sleeps.
+    package var idle: IdleChange?
     /// Whether it is started with its host.
     package var startAtBoot: Bool?
     /// What happens when its host goes down.
@@ -33,6 +35,7 @@ package struct MachineLifeChange: Hashable, Sendable {
     package func check() throws(CoveyError) {
         if case .after(let time) = expiry { try MachineLife.check(time, "--ttl") }
         if case .after(let time) = idleStop { try MachineLife.check(time, "--idle-stop") }
+        if case .after(let time) = idle { try MachineLife.check(time, "--idle") }
     }
 
     /// Applies it, once it is resolved. Errors: ``ErrorCode/invalid`` for what no machine can have.
@@ -49,6 +52,11 @@ package struct MachineLifeChange: Hashable, Sendable {
         case nil: break
         case .never: spec.idleStopMilliseconds = nil
         case .after(let time): spec.idleStopMilliseconds = time.wholeMilliseconds
+        }
+        switch idle {
+        case nil: break
+        case .never: spec.idleMilliseconds = nil
+        case .after(let time): spec.idleMilliseconds = time.wholeMilliseconds
         }
         if let startAtBoot { spec.startAtBoot = startAtBoot }
         if let onHostShutdown { spec.onHostShutdown = onHostShutdown }
@@ -68,6 +76,7 @@ extension MachineLifeChange: CustomStringConvertible {
         if let health { parts.append("health \(health)") }
         if let expiry { parts.append("ttl \(expiry)") }
         if let idleStop { parts.append("idle stop \(idleStop)") }
+        if let idle { parts.append("idle \(idle)") }
         if let startAtBoot { parts.append("start at boot \(startAtBoot)") }
         if let onHostShutdown { parts.append("on host shutdown \(onHostShutdown.rawValue)") }
         if let onExpiry { parts.append("on expiry \(onExpiry.rawValue)") }
@@ -95,8 +104,8 @@ package enum ExpiryChange: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// After how long without use a machine is stopped.
-package enum IdleStopChange: Hashable, Sendable, CustomStringConvertible {
+/// After how long without use a machine is stopped, or sleeps.
+package enum IdleChange: Hashable, Sendable, CustomStringConvertible {
     /// Never by itself.
     case never
     /// After so long.

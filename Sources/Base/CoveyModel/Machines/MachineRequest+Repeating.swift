@@ -27,6 +27,7 @@ extension MachineRequest {
         imageHealth = spec.health == nil ? .removal : nil
         runtime = spec.runtime
         idleStop = spec.idleStop
+        idle = spec.idle
         startAtBoot = spec.startAtBoot
         onHostShutdown = spec.onHostShutdown
         cpuLimit = spec.cpuLimit

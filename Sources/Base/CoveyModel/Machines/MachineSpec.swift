@@ -1,7 +1,7 @@
 /// The desired state of a VM. Property names are stored and printed keys.
 package struct MachineSpec: Hashable, Codable, Sendable {
-    /// The desired state.
-    package var wanted: WantedState
+    /// The desired state. Whoever sets it ends a sleep.
+    package var wanted: WantedState { didSet { sleeps = false } }
     /// The image name as the user wrote it.
     package var image: String
     /// The image that the name resolved to at creation.
@@ -90,6 +90,12 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     package var pendingTTL: PendingTTL?
     /// Idle time after which the daemon stops it; nil is never.
     package var idleStopMilliseconds: Int64?
+    /// Idle time after which it sleeps; nil is never.
+    package var idleMilliseconds: Int64?
+    /// Whether it is suspended for being idle. See ``isAsleep``.
+    @FalseWhenAbsent package var sleeps = false
+    /// If set, every suspend is a sleep, and a wake gives it this TTL.
+    package var autoResumeMilliseconds: Int64?
     /// Whether it starts at every host boot.
     @FalseWhenAbsent package var startAtBoot: Bool
     /// The action at host shutdown; nil is ``HostShutdownAction/stop``.
@@ -281,6 +287,10 @@ package struct MachineRequest: Hashable, Sendable {
     package var ttlFromStart = false
     /// Idle time after which the daemon stops it; nil is never.
     package var idleStop: Duration?
+    /// Idle time after which it sleeps; nil is never.
+    package var idle: Duration?
+    /// See ``MachineSpec/autoResumeMilliseconds``.
+    package var autoResume: Duration?
     /// Whether it starts at every host boot.
     package var startAtBoot = false
     /// The action at host shutdown; nil is ``HostShutdownAction/stop``.
@@ -360,6 +370,8 @@ extension MachineSpec {
         runtime = request.runtime?.unlessDefault
         placement = request.placement.unlessDefault
         idleStopMilliseconds = request.idleStop?.wholeMilliseconds
+        idleMilliseconds = request.idle?.wholeMilliseconds
+        autoResumeMilliseconds = request.autoResume?.wholeMilliseconds
         if let limit = request.stopTimeout { stopTimeoutMilliseconds = limit.wholeMilliseconds }
     }
 }

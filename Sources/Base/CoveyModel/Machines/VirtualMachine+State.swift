@@ -3,9 +3,10 @@ extension VirtualMachine {
     /// Whether its command is starting or alive, also in saved memory.
     package var isUp: Bool { status.phase != .deleting && (status.suspended != nil || !status.phase.holdsNothing) }
 
-    /// Whether it is paused or suspended.
+    /// Whether it is paused or suspended, and not for being idle.
     package var isPaused: Bool {
-        status.phase == .paused || status.suspended != nil && status.suspended?.template == nil
+        if spec.autoResumeMilliseconds == nil, isDormant { return false }
+        return status.phase == .paused || status.suspended != nil && status.suspended?.template == nil
     }
 
     /// Whether it runs or is about to, and nobody has asked it to stop.

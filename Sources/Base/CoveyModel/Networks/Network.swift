@@ -34,6 +34,8 @@ package struct NetworkSpec: Hashable, Codable, Sendable {
     package var egress: EgressPolicy
     /// Whether it is to be deleted.
     package var deleting: Bool
+    /// For the network of a stack's copy, the blocks of those that it descends from. See ``formerAddresses(of:)``.
+    @EmptyWhenAbsent package var formerBlocks: [AddressBlock] = []
 
     /// Makes a spec with the defaults of `covey network create`.
     package init(

@@ -16,6 +16,8 @@ package struct NetworkRequest: Hashable, Codable, Sendable {
     package var reachesHost: Bool
     /// What machines reach outside.
     package var egress: EgressPolicy
+    /// See ``NetworkSpec/formerBlocks``. Only the fork of a stack sets it.
+    @EmptyWhenAbsent package var formerBlocks: [AddressBlock] = []
 
     /// A request with the defaults of `covey network create`.
     package init(

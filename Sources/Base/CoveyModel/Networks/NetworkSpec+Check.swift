@@ -24,6 +24,11 @@ extension NetworkSpec {
                 remedy: "use --mtu \(least) to \(NetworkSpec.largestMTU)")
         }
         try egress.check()
+        guard formerBlocks.isEmpty || isolated && !reachesHost else {
+            throw CoveyError(
+                .invalid, "the network of a stack's copy cannot reach the host or other networks",
+                remedy: "omit --shared and --host-access")
+        }
     }
 
     /// Throws ``ErrorCode/invalid`` for what no network's IPv4 block can be.

@@ -39,6 +39,10 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case tenantCAs = "tenant-cas"
     /// Egress policies that deny some addresses and allow the others.
     case egressExceptions = "egress-exceptions"
+    /// VMs that are suspended while they are idle, and woken by a connection.
+    case sleep
+    /// Forking and removing stacks.
+    case stackForks = "stack-forks"
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

@@ -62,6 +62,7 @@ extension MachineSpec {
         let refused: [(isSet: Bool, option: String, remedy: String)] = [
             (restart != .always, "--restart \(restart)", managed),
             (expiresAt != nil || onExpiry != nil || idleStop != nil, "--ttl, --on-expiry or --idle-stop", managed),
+            (maySleep, "--idle", managed),
             (removeWhenStopped || protected, "--rm or --protect", managed),
             (onHostShutdown == .stayDown, "--on-host-shutdown stay-down", managed),
             (claimsAtStart || kernelSharing != nil, "--claim-at-start or a shared kernel", managed),

@@ -17,6 +17,8 @@ package struct ForkRequest: Hashable, Codable, Sendable {
     package var ttlMilliseconds: Int64?
     /// Whether that counts from when the copy runs.
     @FalseWhenAbsent package var ttlFromStart = false
+    /// For a member of a stack that is forked, its copy, which exists already.
+    package var stackCopy: MachineID?
 
     /// Asks for copies.
     package init(template: TemplateID, names: [String]) {
@@ -43,6 +45,8 @@ package struct MachineOrigin: Hashable, Codable, Sendable {
     package var name: String
     /// Which moment of it.
     package var template: TemplateID
+    /// The addresses of the stack that it was forked with, whose connections continue; nil if it was forked alone.
+    package var peers: [IPAddress]?
 
     /// Names a machine at a moment.
     package init(machine: MachineID, name: String, template: TemplateID) {

@@ -88,6 +88,8 @@ package struct PoolClaim: Hashable, Sendable {
     /// Added to the snapshot's annotations.
     package var annotations: [String: String] = [:]
     package var onExpiry: ExpiryAction?
+    /// See ``MachineSpec/autoResumeMilliseconds``.
+    package var autoResume: Duration?
     /// False keeps the snapshot's ``RuntimeOptions/isolated``.
     package var isolated = false
     package var secrets = SecretChange()
@@ -102,6 +104,7 @@ package struct PoolClaim: Hashable, Sendable {
         spec.environment.merge(environment) { $1 }
         spec.egress = egress ?? spec.egress
         spec.onExpiry = onExpiry
+        spec.autoResumeMilliseconds = autoResume?.wholeMilliseconds
         spec.pendingTTL = ttlFromStart ? ttl.map { PendingTTL($0, action: onExpiry) } : nil
         if isolated {
             spec.runtime = spec.runtime ?? RuntimeOptions()

@@ -74,7 +74,8 @@ package struct RestoredWorkload: Sendable {
             attachment.aliases = old.aliases + (isNamed ? [] : [original.metadata.name])
             return attachment
         }
-        after = Self.dependencies(of: original, in: manifest).map(names.name).filter { [name] in $0 != name }
+        after = manifest.declaration.dependencies(of: original, among: manifest.machines.map(\.resource))
+            .map(names.name).filter { [name] in $0 != name }
         dropHostAccess()
         if names.isCopy { dropPorts(because: "they belong to the original") }
         if spec.expiresAt != nil { note("its TTL is dropped") }
@@ -135,17 +136,5 @@ package struct RestoredWorkload: Sendable {
             note("it can fail over only once this host is in a cluster")
         }
         request.placement = placement
-    }
-
-    /// The names that they had.
-    private static func dependencies(of machine: VirtualMachine, in manifest: StackManifest) -> [String] {
-        let services = (machine.metadata.labels[ComposeLabel.dependencies] ?? "").split(separator: ",").map {
-            String($0.prefix { $0 != ":" })
-        }
-        let joined = machine.spec.runtime?.kernelSharing?.targets ?? []
-        let containers = manifest.machines.map(\.resource.metadata).filter { other in
-            joined.contains(other.id) || other.labels[ComposeLabel.service].map(services.contains) == true
-        }
-        return (manifest.declaration.workloads[machine.metadata.name] ?? []) + containers.map(\.name)
     }
 }

@@ -1,4 +1,4 @@
-/// The names of a restored stack's resources. Those of a second stack beside the original begin with its own name.
+/// The names of a restored or forked stack's resources. Those of a second stack beside the original begin with its own name.
 package struct StackNames: Sendable {
     private let original: String
     package let stack: String
@@ -6,9 +6,13 @@ package struct StackNames: Sendable {
 
     /// - Parameter name: Nil is the name that it had.
     package init(_ manifest: StackManifest, as name: String?) {
-        original = manifest.name
-        stack = name ?? manifest.name
-        services = manifest.services.map(\.metadata.name)
+        self.init(of: manifest.name, services: manifest.services, as: name ?? manifest.name)
+    }
+
+    package init(of original: String, services: [ReplicatedService], as name: String) {
+        self.original = original
+        stack = name
+        self.services = services.map(\.metadata.name)
     }
 
     package var isCopy: Bool { stack != original }
@@ -35,6 +39,19 @@ package struct StackNames: Sendable {
         }
         labels[ReplicatedService.label] = old[ReplicatedService.label].map(name)
         return labels
+    }
+
+    /// The labels of a fork's VM, by which it is found.
+    package func labels(ofMember old: [String: String]) -> [String: String] {
+        var new = old.stackName == original ? labels(old) : old.withoutOwners
+        new[ReplicatedService.label] = nil
+        if new.stackName == nil { new[Metadata<VirtualMachine>.stackLabel] = stack }
+        return new
+    }
+
+    /// The same for a volume or a network. Compose's hash covers the name, so it would offer to create them again.
+    package func labels(ofPart old: [String: String]) -> [String: String] {
+        labels(ofMember: old).filter { $0.key != ComposeLabel.configurationHash }
     }
 
     package func declaration(_ old: StackDeclaration) -> StackDeclaration {

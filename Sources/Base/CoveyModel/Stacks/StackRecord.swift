@@ -1,4 +1,4 @@
-/// What the cluster keeps about a stack for its backups. Its members are found by their labels: ``StackMembers``.
+/// What the cluster keeps about a stack. Its members are found by their labels: ``StackMembers``.
 package struct StackRecord: Hashable, Codable, Sendable {
     package var metadata: Metadata<StackRecord>
     package var spec: StackSpec
@@ -20,6 +20,10 @@ package struct StackSpec: Hashable, Codable, Sendable {
     package var backups: BackupSchedule?
     /// Set from the beginning of a restore until the stack has started.
     package var restore: StackRestoreProgress?
+    /// Set if it is the copy of another stack.
+    package var fork: StackFork?
+    /// Set while it is being removed.
+    package var removal: StackRemoval?
 
     package init(series: BackupSeries) { self.series = series }
 }
@@ -41,6 +45,18 @@ package struct StackDeclaration: Hashable, Codable, Sendable {
     package var volumes: [String] = []
 
     package init() {}
+
+    /// The names of the VMs and services that a VM waits for: by this declaration, by Compose, or for a namespace.
+    package func dependencies(of machine: VirtualMachine, among machines: [VirtualMachine]) -> [String] {
+        let services = (machine.metadata.labels[ComposeLabel.dependencies] ?? "").split(separator: ",").map {
+            String($0.prefix { $0 != ":" })
+        }
+        let joined = machine.spec.runtime?.kernelSharing?.targets ?? []
+        let containers = machines.map(\.metadata).filter { other in
+            joined.contains(other.id) || other.labels[ComposeLabel.service].map(services.contains) == true
+        }
+        return (workloads[machine.spec.service?.name ?? machine.metadata.name] ?? []) + containers.map(\.name)
+    }
 
     /// Errors: ``ErrorCode/invalid``.
     package func check() throws(CoveyError) {
@@ -69,9 +85,9 @@ package struct StackRestoreProgress: Hashable, Codable, Sendable {
 }
 
 extension StackRecord {
-    /// When its schedule wants the next backup; nil without one, and during a restore.
+    /// When its schedule wants the next backup; nil without one, and during a restore, a fork or a removal.
     package func nextBackup(at now: Timestamp) -> Timestamp? {
-        spec.restore == nil ? spec.backups?.next(after: status.backup, at: now) : nil
+        spec.restore == nil && unfinished == nil ? spec.backups?.next(after: status.backup, at: now) : nil
     }
 
     /// Whether its schedule has made no backup for two intervals, although there was something to back up.

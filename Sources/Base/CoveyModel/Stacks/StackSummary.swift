@@ -9,11 +9,17 @@ package struct StackSummary: Hashable, Codable, Sendable {
     package var volumes: [String] = []
     /// How many of its VMs are running, with those of its services.
     package var running = 0
+    /// How many of them are asleep.
+    package var sleeping = 0
+    /// The stack that it was forked from.
+    package var original: String?
+    /// When it is removed with its volumes.
+    package var expiresAt: Timestamp?
     /// The schedule of the whole stack.
     package var backups: BackupSchedule?
     /// Nil before the first attempt.
     package var backup: BackupStatus?
-    /// Why its backups need attention.
+    /// Why it or its backups need attention.
     package var warning: String?
 
     package init(name: String, tenant: String, kind: StackMembers.Kind) {
@@ -28,10 +34,17 @@ package struct StackSummary: Hashable, Codable, Sendable {
         services = members.services.map(\.metadata.name).sorted()
         volumes = members.volumes.map(\.metadata.name).sorted()
         running = (members.machines + members.replicas).count { $0.status.phase == .running }
+        sleeping = members.machines.count(where: \.spec.sleeps)
         guard let record else { return }
+        original = record.spec.fork?.original
+        expiresAt = record.spec.fork?.expiresAt
         backups = record.spec.backups
         backup = record.status.backup == BackupStatus() ? nil : record.status.backup
-        if record.spec.restore != nil {
+        if let unfinished = record.unfinished {
+            warning = "it \(unfinished)"
+        } else if let expiresAt, expiresAt <= now, let kept = members.machines.first(where: \.spec.isProtected) {
+            warning = "its TTL has expired, but vm \(kept.metadata.name) is protected against deletion"
+        } else if record.spec.restore != nil {
             warning = "its restore is unfinished, and no backup is made until it is repeated"
         } else if let error = backup?.lastError {
             warning = "the last backup failed: \(error.message)"

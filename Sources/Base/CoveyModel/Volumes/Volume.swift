@@ -65,6 +65,8 @@ package struct VolumeSpec: Hashable, Codable, Sendable {
     package var snapshot: SnapshotID?
     /// The token of the upload that it was imported from; nil for any other.
     package var upload: String?
+    /// Whether the fork of a stack provides its content.
+    @FalseWhenAbsent package var isForked = false
     /// The machines that have it: one that may write, or any number that may read.
     package var attachments: [VolumeAttachment]
     /// Whether it is to be deleted.

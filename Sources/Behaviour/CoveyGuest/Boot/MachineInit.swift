@@ -194,7 +194,7 @@ package final class MachineInit: MachineDuties {
     package func become(_ copy: GuestCopy) throws(CoveyError) {
         // One without a network has not that of its source either.
         try change(copy.network ?? network.map { _ in GuestNetwork() }, hostname: copy.hostname)
-        do throws(SystemError) { try StaleConnections.end() } catch {
+        do throws(SystemError) { try StaleConnections.end(peers: copy.peers) } catch {
             // They are of no use, and whoever waits for them notices by itself.
             agentLog("cannot reset connections inherited from the source VM: \(error)")
         }

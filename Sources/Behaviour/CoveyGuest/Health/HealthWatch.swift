@@ -13,6 +13,11 @@ final class HealthWatch {
     private var pause: EventLoop.Timer?
     private var began = ContinuousClock.now
     private var verdict: GuestHealth?
+    private var attemptBegan = ContinuousClock.now
+    private var finishedTime = Duration.zero
+
+    /// How long all attempts have taken.
+    var probeTime: Duration { finishedTime + (current == nil ? .zero : attemptBegan.duration(to: .now)) }
 
     /// Whether programs are held: nothing is asked then.
     var isHeld = false
@@ -48,6 +53,7 @@ final class HealthWatch {
 
     /// Asks no more.
     func end() {
+        finishedTime = probeTime
         current?.cancel()
         current = nil
         if let pause { loop.cancel(pause) }
@@ -64,12 +70,14 @@ final class HealthWatch {
             pause = loop.after(.milliseconds(100)) { [weak self] in self?.ask() }
             return
         }
+        attemptBegan = .now
         current = ProbeAttempt(probe, defaults, loop: loop) { [weak self] failure in self?.answered(probe, failure) }
     }
 
     private func answered(_ asked: Probe, _ failure: String?) {
         guard let probe, probe == asked, let attempt = current else { return }
         let output = attempt.output
+        finishedTime = probeTime
         current = nil
         if let isWell = tally?.take(failure == nil, age: began.duration(to: .now)) {
             let health = GuestHealth(

@@ -3,7 +3,7 @@ internal import CoveyModel
 internal import CoveySystem
 internal import Glibc
 
-/// What this machine uses. Source: proc_meminfo(5), proc_loadavg(5).
+/// What this machine uses. Source: proc_meminfo(5), proc_loadavg(5), proc_stat(5).
 enum MachineUsage {
     /// Reads it. Errors: ``ErrorCode/failure`` where the kernel does not say it.
     static func read() throws(CoveyError) -> GuestUsage {
@@ -15,6 +15,7 @@ enum MachineUsage {
                 usage?.diskUsed = Int64(clamping: (disk.f_blocks &- disk.f_bfree) &* disk.f_frsize)
             }
             if var usage {
+                usage.busyMilliseconds = busyMilliseconds(in: try readText("/proc/stat"))
                 MemberGroup.own?.narrow(&usage)
                 return usage
             }
@@ -22,6 +23,13 @@ enum MachineUsage {
             throw error.coveyError
         }
         throw CoveyError(.failure, "the guest kernel does not report resource usage")
+    }
+
+    /// The user, nice, system, irq and softirq times of all CPUs, which the kernel counts in hundredths of a second.
+    static func busyMilliseconds(in statistics: String) -> Int64? {
+        let ticks = statistics.prefix { $0 != "\n" }.split(separator: " ").dropFirst().compactMap { Int64($0) }
+        guard ticks.count >= 7 else { return nil }
+        return [0, 1, 2, 5, 6].reduce(0) { $0 + ticks[$1] } * 10
     }
 
     /// Reads the two files' text; nil where they say nothing.

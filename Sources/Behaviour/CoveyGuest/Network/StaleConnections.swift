@@ -1,3 +1,4 @@
+internal import CoveyModel
 internal import CoveySystem
 internal import Glibc
 
@@ -25,17 +26,23 @@ enum StaleConnections {
         }
 
         /// The 4 or 16 octets of its own end; those of IPv4 also where its socket is of both versions.
-        var local: [UInt8] {
-            let octets = Array(identity[4..<20])
+        var local: [UInt8] { address(at: 4) }
+        var remote: [UInt8] { address(at: 20) }
+
+        private func address(at offset: Int) -> [UInt8] {
+            let octets = Array(identity[offset..<offset + 16])
             if Int32(family) == AF_INET { return Array(octets.prefix(4)) }
             let isMapped = octets.prefix(12).elementsEqual([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xFF, 0xFF])
             return isMapped ? Array(octets.suffix(4)) : octets
         }
 
         /// Whether its own end is at none of these addresses. Loopback always is, and so is an end that is nowhere yet.
-        func isStale(_ addresses: Set<[UInt8]>) -> Bool {
+        ///
+        /// - Parameter peers: If its own end is one of them, the other must be too, or be the VM itself.
+        func isStale(_ addresses: Set<[UInt8]>, peers: Set<[UInt8]> = []) -> Bool {
             let local = local
             if local.count == 4 && local.first == 127 || local.allSatisfy({ $0 == 0 }) { return false }
+            if peers.contains(local), !peers.contains(remote), !addresses.contains(remote) { return true }
             return !addresses.contains(local)
         }
     }
@@ -44,13 +51,14 @@ enum StaleConnections {
     /// once. Nobody else hears of it: what would be sent has no address to come from, and none of its host's networks
     /// lets it out. Those of other network namespaces in the machine are left to them. Errors: ENOENT where the kernel
     /// lacks `inet_diag` or `tcp_diag`, EOPNOTSUPP where it was built without `SOCK_DESTROY`.
-    static func end() throws(SystemError) {
+    static func end(peers: [IPAddress] = []) throws(SystemError) {
         // To ask for them loads two modules, for which each copy of a machine without any would stand still.
         guard ["tcp", "tcp6"].contains(where: { hasOpen("/proc/thread-self/net/\($0)") }) else { return }
         let addresses = Set(try RouteSocket().addresses().map(\.octets))
+        let kept = Set(peers.map(\.octets))
         var socket = try NetlinkSocket(.socketDiagnostics)
         for version in versions {
-            for connection in try connections(version) where connection.isStale(addresses) {
+            for connection in try connections(version) where connection.isStale(addresses, peers: kept) {
                 do throws(SystemError) {
                     let header = request(connection.family, states: .max, connection.identity)
                     try socket.perform(

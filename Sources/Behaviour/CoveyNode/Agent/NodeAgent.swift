@@ -29,6 +29,7 @@ package final class NodeAgent: Sendable {
     private let snapshots: SnapshotController
     private let pools: PoolController
     private let backups: BackupController
+    package let stackForks: StackForkController
     private let quarantine: Quarantine
     private let incoming: IncomingMachines
     private let dataTransfers: TransferController?
@@ -64,6 +65,7 @@ package final class NodeAgent: Sendable {
         pools = PoolController(node, repositories: repositories, memoryLeft: host.memoryLeft)
         backups = BackupController(services, progress: progress)
         backupReader = BackupReader(services)
+        stackForks = StackForkController(services)
         let recovery = DataRecovery(
             inventory: services.inventory, disks: host.disks, layers: services.layers,
             supervisor: host.supervisor)
@@ -147,6 +149,8 @@ package final class NodeAgent: Sendable {
             group.addTask { try await self.snapshots.run() }
             group.addTask { try await self.pools.run() }
             group.addTask { try await self.backups.run() }
+            group.addTask { try await self.stackForks.run { self.dataChanged([.vm, .volume]) } }
+            group.addTask { await self.services.sleep.run() }
             group.addTask { try await self.services.diskCopies.cleanUp(after: interruptedCopies) }
             group.addTask { await self.services.bootTemplates.run() }
             group.addTask { try await self.services.defaultTemplates.run() }
@@ -373,6 +377,7 @@ package final class NodeAgent: Sendable {
         case .createVolume, .resizeVolume, .deleteVolume: volumes.deliver(operation)
         case .deleteSnapshot: snapshots.deliver(operation)
         case .backUpMachine, .backUpStack: backups.deliver(operation)
+        case .forkStack: stackForks.deliver(operation)
         case .buildImage, .deleteImage, .importKernel, .deleteKernel:
             await artifacts.deliver(operation)
         }
@@ -390,7 +395,7 @@ package final class NodeAgent: Sendable {
             .migrateMachine:
             true
         case .buildImage, .deleteImage, .importKernel, .deleteKernel, .createVolume, .resizeVolume, .deleteVolume,
-            .deleteSnapshot, .backUpMachine, .backUpStack:
+            .deleteSnapshot, .backUpMachine, .backUpStack, .forkStack:
             false
         }
     }

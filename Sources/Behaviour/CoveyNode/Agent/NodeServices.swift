@@ -1,3 +1,4 @@
+internal import CoveyNetwork
 internal import CoveyRepositories
 
 /// Builds the node-wide components from the host's adapters. Only assembly code reads it.
@@ -12,6 +13,7 @@ final class NodeServices: Sendable {
     let channels: ExecChannels
     let hostKeys: HostKeys
     let networks: NetworkController
+    let sleep: SleepController
     let secrets: NodeSecrets?
     let volumeDisks: VolumeDisks
     let layers: DiskLayers
@@ -34,6 +36,7 @@ final class NodeServices: Sendable {
     let taskOutputs: TaskOutputs
     let artifactCopies = ArtifactCopies()
     let pausedSources = PausedSources()
+    let jointCaptures = JointCaptures()
     let visits = MachineVisits()
     let early = EarlyOperations()
     let starts: StartQueue
@@ -60,6 +63,7 @@ final class NodeServices: Sendable {
             node, repositories: repositories, machines: machines, host: host.network,
             names: host.names, egress: egress, connections: ConnectionLogs(node: node, sources: host.connections),
             probe: host.probeNodes)
+        sleep = SleepController(node, machines: repositories.machines, traffic: host.network as? any TrafficWatch)
         volumeDisks = VolumeDisks(node, records: repositories.volumes, library: host.volumes)
         layers = DiskLayers(node, disks: host.disks, images: host.images)
         templates = Templates(node, memories: host.memories, layers: layers)

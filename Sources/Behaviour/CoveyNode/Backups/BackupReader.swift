@@ -79,6 +79,11 @@ package struct BackupReader: Sendable {
     ///
     /// - Parameter original: The VM that had the disk.
     package func installRootDisk(in disks: String, of id: MachineID, original: MachineID) async throws {
+        try await installRootDisk(services.spool.path(disks), of: id, original: original)
+    }
+
+    /// The same for any raw file.
+    func installRootDisk(_ file: String, of id: MachineID, original: MachineID) async throws {
         let writer = services.machines.writer(id)
         let known = try await writer.load()
         guard let imageID = known.spec.imageID else { throw CoveyError(.internalError, "the VM has no image id") }
@@ -97,7 +102,7 @@ package struct BackupReader: Sendable {
                 try syncFolder(parentFolder(folder))
             }
             try await services.host.disks.replace(
-                at: node.layout.disk(id), byRawFile: services.spool.path(disks), over: image)
+                at: node.layout.disk(id), byRawFile: file, over: image)
             try await writer.updateStatus { $0.copiedFrom = original }
         }
         services.recorder.note(all: [.vm])

@@ -45,37 +45,12 @@ struct StackBackupShare: Sendable {
     }
 
     @Sendable private func meet(_ step: GroupPause.Step) async throws {
-        let others = share.peers.filter { $0 != operation.metadata.id }
-        guard !others.isEmpty else { return }
-        let stage = OperationStage(name: step.rawValue, state: .done)
-        try await repositories.operations.updateStatus(operation.metadata.id) { status in
-            if !status.stages.contains(stage) { status.stages.append(stage) }
-        }
-        try await withThrowingTaskGroup(of: Void.self) { group in
-            defer { group.cancelAll() }
-            group.addTask { for peer in others { try await wait(for: peer, toReach: stage) } }
-            group.addTask { try await watchLeader() }
-            try await group.next()
-        }
-    }
-
-    private func wait(for peer: OperationID, toReach stage: OperationStage) async throws {
-        let operations = repositories.operations
-        var metadata = operation.metadata
-        metadata.id = peer
-        for try await _ in operations.watch(metadata) {
-            // The leader may not have created it yet.
-            guard let status = try await ifFound({ try await operations.get(peer) })?.status else { continue }
-            if status.state == .failed || status.state == .cancelled {
-                throw status.error ?? CoveyError(.cancelled, "another node's share was cancelled")
-            }
-            if status.stages.contains(stage) { return }
-        }
-        throw CancellationError()
+        try await NodeMeeting(operation: operation, peers: share.peers, operations: repositories.operations)
+            .meet(at: step.rawValue, watch: watchLeader)
     }
 
     /// Returns only by throwing. A leader that is present cancels this share if another node falls silent.
-    private func watchLeader() async throws {
+    @Sendable private func watchLeader() async throws {
         let deadline = node.clock.uptime() + Self.readyLimit
         while node.clock.uptime() < deadline {
             try await node.clock.sleep(Self.pollInterval)

@@ -199,7 +199,9 @@ final class DiskCopies: Sendable {
         return RunningGuest(machine: machine, run: run, lease: lease)
     }
 
-    func run(of id: MachineID) -> ActiveRun? { workers.callback?(id)?.run }
+    func context(of id: MachineID) -> MachineContext? { workers.callback?(id) }
+
+    func run(of id: MachineID) -> ActiveRun? { context(of: id)?.run }
 
     /// What a VMM is to copy, given the paths of the copies.
     func plan(root: String?, volumes: [VolumeID: String]) async throws -> [DiskCopy] {

@@ -24,6 +24,10 @@ struct GroupCopy: Sendable {
     let volumes: [VolumeID]
     /// Returns when the other nodes have come as far.
     let meet: @Sendable (GroupPause.Step) async throws -> Void
+    /// Whether the VMs' volumes are left out unless they are among ``volumes``.
+    var isLimitedToVolumes = false
+    /// See ``GroupPause/limit``.
+    var pauseLimit = GroupPause.usualLimit
 
     private var node: NodeContext { copies.node }
     private var idle: IdleDisks { copies.idle }
@@ -47,6 +51,7 @@ struct GroupCopy: Sendable {
         var result = Copies(takenAt: node.clock.now())
         for machine in claims.running.map(\.machine) + claims.stopped.map(\.machine) {
             var disks = CopiedDisks(of: machine, .all, in: directories[machine.metadata.id] ?? "", at: result.takenAt)
+            if isLimitedToVolumes { disks.volumes = disks.volumes.filter { volumes.contains($0.key) } }
             // A volume that several have is copied once.
             result.volumes.merge(disks.volumes) { first, _ in first }
             disks.volumes = result.volumes.filter { disks.volumes[$0.key] != nil }
@@ -78,7 +83,7 @@ struct GroupCopy: Sendable {
         }
 
         let idleLeases = claims.stopped.map(\.lease) + [lease]
-        result.takenAt = try await GroupPause(copies: copies, meet: meet).copy(work) {
+        result.takenAt = try await GroupPause(copies: copies, limit: pauseLimit, meet: meet).copy(work) {
             for lease in idleLeases { lease.release() }
         }
         for guest in claims.running { guest.lease.release() }

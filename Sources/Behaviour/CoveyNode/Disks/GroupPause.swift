@@ -18,10 +18,11 @@ struct GroupPause: Sendable {
         case paused
     }
 
-    /// After this time the guests of a node continue, whatever the other nodes do.
-    static let limit = Duration.seconds(10)
+    static let usualLimit = Duration.seconds(10)
 
     let copies: DiskCopies
+    /// After this time the guests of a node continue, whatever the other nodes do.
+    var limit = usualLimit
     let meet: @Sendable (Step) async throws -> Void
     private var node: NodeContext { copies.node }
 
@@ -84,9 +85,9 @@ struct GroupPause: Sendable {
     private func resumed(_ run: ActiveRun) {
         run.isPausedForBackup = false
         guard let session = run.servingSession, session.hello.abilities.contains(.clock) else { return }
-        run.spawn { [node] in
+        run.spawn { [node, limit] in
             do {
-                try await withDeadline(Self.limit, "setting the guest's clock") {
+                try await withDeadline(limit, "setting the guest's clock") {
                     try await session.setClock(node.clock.now())
                 }
             } catch {
@@ -100,9 +101,9 @@ struct GroupPause: Sendable {
             defer { group.cancelAll() }
             group.addTask(operation: body)
             group.addTask {
-                try await clock.sleep(Self.limit)
+                try await clock.sleep(limit)
                 throw CoveyError(
-                    .deadline, "not all VMs of the stack were paused within \(Self.limit.text), so they continue",
+                    .deadline, "not all VMs of the stack were paused within \(limit.text), so they continue",
                     remedy: "check the nodes with covey cluster status, and try again")
             }
             try await group.next()

@@ -105,7 +105,7 @@ final class ArtifactController: Sendable {
             case .createMachine, .startMachine, .stopMachine, .killMachine, .restartMachine, .deleteMachine,
                 .cloneMachine, .createVolume, .resizeVolume, .deleteVolume, .pauseMachine, .resumeMachine,
                 .suspendMachine, .forkMachine, .snapshotMachine, .deleteSnapshot, .migrateMachine, .backUpMachine,
-                .backUpStack:
+                .backUpStack, .forkStack:
                 return (.pending, nil)
             }
         } catch let error as CoveyError where error.code == .notFound {

@@ -27,9 +27,7 @@ extension MachineWorker {
         let capture = CaptureJob(
             vm, saved: saved, templates: templates, files: files, layers: layers, rollback: rollback, fork: fork,
             volumes: ForkVolumes(vm: vm, paused: services.pausedSources),
-            preflight: ForkPreflight(
-                vm: vm, saved: saved, drivers: drivers, layers: layers, memoryLeft: host.memoryLeft,
-                checkHost: host.preflight))
+            joints: services.jointCaptures, preflight: ForkPreflight(vm: vm, saved: saved, services))
 
         // Hooks are called in this order, and cleaned up in the reverse order.
         let registered: [any MachineHook] = [
@@ -64,6 +62,7 @@ extension MachineWorker {
             CommandExecHook(vm, channels: channels),
             AttachWaitHook(vm, channels: channels),
             IdleHook(vm, networks: networks, visits: services.visits),
+            SleepHook(vm, controller: services.sleep, networks: networks, visits: services.visits),
             schedule,
             EscalationHook(vm: vm, peers: host.peers),
             templateStart,

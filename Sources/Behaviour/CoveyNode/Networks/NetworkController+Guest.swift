@@ -1,6 +1,7 @@
 internal import CoveyGuestProtocol
 internal import CoveyModel
 internal import CoveyNetwork
+internal import CoveyRepositories
 
 extension NetworkController {
     /// A guest's interfaces, resolver and hosts entries; nil if its VM has no network.
@@ -26,6 +27,18 @@ extension NetworkController {
         return network
     }
 
+    /// A VM's networks, in its order.
+    private func specs(of machine: VirtualMachine) async throws -> [NetworkSpec] {
+        var specs: [NetworkSpec] = []
+        for id in machine.spec.networks.compactMap(\.networkID) {
+            if let known = networks[id] {
+                specs.append(known.spec)
+            } else {
+                specs.append(try await records.get(id).spec)
+            }
+        }
+        return specs
+    }
 }
 
 extension GuestNetwork {
@@ -47,6 +60,9 @@ extension GuestNetwork {
                 interface.gateway6 = isFirst ? spec.gateway6 : nil
                 own.append(.v6(six))
             }
+            // First, because the kernel prefers the newest IPv6 address as a source.
+            let former = own.flatMap(spec.formerAddresses).map { GuestAddress($0.address, prefix: UInt8($0.length)) }
+            interface.addresses = former + interface.addresses
             interfaces.append(interface)
             guard isFirst else { continue }
             resolvers = [.v4(spec.gateway)]

@@ -11,7 +11,7 @@ internal import Logging
 /// A VM is attached from before its VMM starts until its run is cleaned up.
 actor NetworkController {
     private let node: NodeContext
-    private let records: Networks
+    let records: Networks
     private let conditions: NetworkConditions
     private let tenants: Tenants
     let machines: NodeMachines
@@ -22,13 +22,10 @@ actor NetworkController {
     let connections: ConnectionLogs
 
     /// Networks that were seen.
-    private var networks: [NetworkID: Network] = [:]
+    private(set) var networks: [NetworkID: Network] = [:]
     /// What restricted tenants may reach.
     private var policies = Tenants.Policies()
-    /// Interfaces of machines that have a run.
-    private var carried: [MachineID: [HostedInterface]] = [:]
-    /// Interfaces of every machine of this node: their names are answered also when they do not run.
-    private var named: [MachineID: [HostedInterface]] = [:]
+    private var local = LocalInterfaces()
     /// When a VM last left each network. The bridge stays for a while, because the next VM would wait for a new one.
     private var lastUse: [NetworkID: Duration] = [:]
     private var dns = DNSRecords()
@@ -37,9 +34,6 @@ actor NetworkController {
     private var drain = ClusterPortDrain()
     private var clusterPorts: ClusterPorts? { drain.ports }
     private var backends = BackendSelection()
-    /// Machines whose guests still have the addresses of the one that they were copied from.
-    private var apartMachines: Set<MachineID> = []
-    private var multiQueue: [MachineID: Bool] = [:]
     /// Whether it is known which machines have a run: before that nothing may be taken away.
     private var isSettled = false { didSet { generationsChanged.notify() } }
     /// What the host could not carry.
@@ -101,10 +95,10 @@ actor NetworkController {
         let interfaces = machine.interfaces(owner: user)
         // A new network may have the subnet of one whose deletion the watch has yet to report.
         if !Set(interfaces.map(\.network)).isSubset(of: held?.networks.map(\.id) ?? []) { lastUse = [:] }
-        carried[id] = interfaces
+        local.carried[id] = interfaces
         updateDNS(of: id)
-        if isApart { apartMachines.insert(id) } else { apartMachines.remove(id) }
-        multiQueue[id] = isMultiQueue
+        if isApart { local.apart.insert(id) } else { local.apart.remove(id) }
+        local.multiQueue[id] = isMultiQueue
         changes += 1
         do {
             try await settle()
@@ -135,7 +129,7 @@ actor NetworkController {
     /// Lets a machine onto its networks whose guest has confirmed who it is, or boots; idempotent. A host that refuses is
     /// asked again by the next look.
     func join(_ id: MachineID) async {
-        guard apartMachines.remove(id) != nil else { return }
+        guard local.apart.remove(id) != nil else { return }
         changes += 1
         await settleOrSay()
     }
@@ -144,45 +138,35 @@ actor NetworkController {
     /// it is said on the node, and the next look takes away what is left.
     func release(_ id: MachineID) async {
         // The firewall knows only addresses.
-        if carried[id]?.contains(where: { $0.egress ?? networks[$0.network]?.spec.egress != .open }) == true {
+        if local.carried[id]?.contains(where: { $0.egress ?? networks[$0.network]?.spec.egress != .open }) == true {
             await connections.collect()
         }
-        for interface in carried.removeValue(forKey: id) ?? [] {
-            lastUse[interface.network] = problems.isEmpty ? node.clock.uptime() : nil
-        }
+        for interface in local.release(id) { lastUse[interface.network] = problems.isEmpty ? node.clock.uptime() : nil }
         updateDNS(of: id)
-        apartMachines.remove(id)
-        multiQueue[id] = nil
         guard state != held else { return }
         changes += 1
         await settleOrSay()
     }
 
-    /// What a machine's networks are, in the machine's order.
-    func specs(of machine: VirtualMachine) async throws -> [NetworkSpec] {
-        var specs: [NetworkSpec] = []
-        for attachment in machine.spec.networks {
-            guard let id = attachment.networkID else { continue }
-            if let known = networks[id] {
-                specs.append(known.spec)
-            } else {
-                specs.append(try await records.get(id).spec)
-            }
-        }
-        return specs
+    /// Keeps a VM's ports, names and addresses alive while it sleeps, or ends that; idempotent.
+    func setSleeping(_ isSleeping: Bool, _ id: MachineID) async {
+        guard local.setSleeping(isSleeping, id) else { return }
+        updateDNS(of: id)
+        changes += 1
+        await settleOrSay()
     }
 
     /// What went through a machine's interfaces since they were made; nil where it has none.
     func figures(of id: MachineID) async throws -> InterfaceFigures? {
-        guard let interfaces = carried[id] else { return nil }
+        guard let interfaces = local.carried[id] else { return nil }
         let all = try await host.figures()
         return InterfaceFigures.sum(interfaces.compactMap { all[$0.key] })
     }
 
     /// The same for all VMs, with one request to the host.
     func figures() async throws -> [MachineID: InterfaceFigures] {
-        let all = carried.isEmpty ? [:] : try await host.figures()
-        return carried.mapValues { InterfaceFigures.sum($0.compactMap { all[$0.key] }) }
+        let all = local.carried.isEmpty ? [:] : try await host.figures()
+        return local.carried.mapValues { InterfaceFigures.sum($0.compactMap { all[$0.key] }) }
     }
 
     /// Waits until the firewall, ports and DNS reflect a generation of a VM or network. One that this node does not have
@@ -219,13 +203,16 @@ actor NetworkController {
         policies.update(with: try await tenants.policies())
         for machine in machines {
             await note(machine)
-            if machine.status.hasRun, carried[machine.metadata.id] == nil {
-                carried[machine.metadata.id] = named[machine.metadata.id]
+            if machine.status.hasRun, local.carried[machine.metadata.id] == nil {
+                local.carried[machine.metadata.id] = local.named[machine.metadata.id]
                 // Its VMM keeps the tap until the worker has stopped it. After the first listing, that may be over.
                 if machine.spec.deleting, !machine.spec.networks.isEmpty, !isSettled {
-                    carried[machine.metadata.id] = try? await interfaces(of: machine)
+                    local.carried[machine.metadata.id] = try? await interfaces(of: machine)
                 }
-                if machine.mayHaveForeignIdentity { apartMachines.insert(machine.metadata.id) }
+                if machine.mayHaveForeignIdentity { local.apart.insert(machine.metadata.id) }
+            }
+            if machine.isDormant || machine.spec.wanted == .stopped {
+                local.setSleeping(machine.isDormant, machine.metadata.id)
             }
             updateDNS(of: machine.metadata.id)
         }
@@ -238,13 +225,17 @@ actor NetworkController {
     /// A machine has changed, or is new.
     func changed(_ machine: VirtualMachine) async {
         let id = machine.metadata.id
-        let before = (named[id], carried[id])
+        let before = (local.named[id], local.carried[id])
         await note(machine)
         // Other interfaces wait for the worker, which has the VMM close their taps first.
-        if let interfaces = named[id], carried[id]?.map(\.mac) == interfaces.map(\.mac) { carried[id] = interfaces }
+        if let interfaces = local.named[id], local.carried[id]?.map(\.mac) == interfaces.map(\.mac) {
+            local.carried[id] = interfaces
+        }
+        // The worker of a VM that wakes ends this when its guest runs.
+        let sleepChanged = machine.spec.wanted == .stopped && local.setSleeping(machine.spec.isAsleep, id)
         updateDNS(of: id)
         generations["\(id)"] = machine.metadata.generation
-        guard before.0 != named[id] || before.1 != carried[id] else { return }
+        guard sleepChanged || before.0 != local.named[id] || before.1 != local.carried[id] else { return }
         changes += 1
         await settleOrSay()
     }
@@ -274,22 +265,23 @@ actor NetworkController {
     /// A machine is gone.
     func removed(_ id: MachineID) async {
         generations["\(id)"] = nil
-        guard named.removeValue(forKey: id) != nil else { return }
+        local.setSleeping(false, id)
+        guard local.named.removeValue(forKey: id) != nil else { return }
         updateDNS(of: id)
         changes += 1
         await settleOrSay()
     }
 
-    private func updateDNS(of id: MachineID) { dns.set(carried[id] ?? named[id]?.map(\.withoutAliases), of: id) }
+    private func updateDNS(of id: MachineID) { dns.set(local.records(of: id), of: id) }
 
     private func note(_ machine: VirtualMachine) async {
         let id = machine.metadata.id
         guard !machine.spec.networks.isEmpty, !machine.spec.deleting else {
-            named[id] = nil
+            local.named[id] = nil
             return
         }
         do {
-            named[id] = try await interfaces(of: machine)
+            local.named[id] = try await interfaces(of: machine)
         } catch {
             node.logger.error("cannot determine a VM's interfaces", metadata: ["vm": "\(id)", "error": "\(error)"])
         }
@@ -396,17 +388,13 @@ actor NetworkController {
     // MARK: The host
 
     private var state: NetworkState {
-        let used = Set(carried.values.joined().map(\.network)).union(clusterPorts?.networks ?? []).union(lastUse.keys)
+        let interfaces = local.hosted
+        let sleepers = local.sleepers
+        let used = Set((interfaces + sleepers).map(\.network)).union(clusterPorts?.networks ?? []).union(lastUse.keys)
         var state = NetworkState(
             networks: used.sorted().compactMap { networks[$0] }.map { HostedNetwork($0, policies[$0.metadata.tenant]) },
-            interfaces: carried.sorted { $0.key < $1.key }.flatMap { id, interfaces in
-                interfaces.map { interface in
-                    var interface = interface
-                    interface.isApart = apartMachines.contains(id)
-                    interface.isMultiQueue = multiQueue[id] == true
-                    return interface
-                }
-            })
+            interfaces: interfaces)
+        state.sleepers = sleepers
         state.overlay = remote?.overlay
         state.overlay?.remotes.removeAll { !used.contains($0.network) }
         state.overlay?.remotes += clusterPorts?.remotes ?? []
@@ -435,7 +423,7 @@ actor NetworkController {
         // In here, before it has a result: whoever waits for that looks at `round` again without a pause.
         defer { round = nil }
         // On a single host, connections need no path between nodes.
-        drain.keep(remote.map { $0.interfaces + named.values.joined() } ?? [])
+        drain.keep(remote.map { $0.interfaces + local.named.values.joined() } ?? [])
         let at = changes
         var state = state
         if let egress {
@@ -475,7 +463,7 @@ actor NetworkController {
         for problem in found { node.logger.error("network problem", metadata: ["error": "\(problem.error)"]) }
         await sayOnNode()
         let hurt = Dictionary(found.compactMap { problem in problem.key.map { ($0.machine, problem.error) } }) { $1 }
-        for id in carried.keys.sorted() {
+        for id in local.carried.keys.sorted() {
             await conditions.update(id, .networkReady, hurt[id].map { ("NotCarried", "\($0)") })
         }
     }
@@ -487,7 +475,7 @@ actor NetworkController {
 
     private func interfaces(of machine: VirtualMachine) async throws -> [HostedInterface] {
         // A machine keeps its slot for life: one look is enough.
-        let known = named[machine.metadata.id]?.first?.owner
+        let known = local.named[machine.metadata.id]?.first?.owner
         let owner: UInt32
         if let known {
             owner = known

@@ -41,6 +41,7 @@ extension VirtualMachine {
                 receives: spec.networkLimit, aliases: attachment.aliases)
             interface.isIsolated = spec.runtime?.isolated == true
             interface.reachesHost = spec.runtime?.reachesHost == true
+            interface.isWatched = spec.idle != nil
             interface.secrets = spec.secretNames
             interface.headers = spec.headerRules
             interface.hasTenantCA = spec.hasTenantCA

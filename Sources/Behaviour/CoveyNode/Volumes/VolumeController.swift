@@ -81,6 +81,7 @@ final class VolumeController: Sendable {
             changed()
             loop.enqueue(id)
         case .building where volume.spec.snapshot != nil: try await settleRestored(volume, changed)
+        case .building where volume.spec.isForked: break
         case .pending, .building:
             try await make(volume)
             changed()

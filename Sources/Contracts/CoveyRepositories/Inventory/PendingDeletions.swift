@@ -31,13 +31,27 @@ struct PendingDeletions {
                 return ["its schedule no longer deletes it"]
             }
         }
+        try await keepStacks()
         try await distrustProtection()
         // A VM whose start fails is deleted for as long as its creation is unfinished. A backup would be made twice.
         for operation in try await repositories.operations.list().items
-        where [.createMachine, .cloneMachine, .backUpMachine, .backUpStack].contains(operation.spec.kind)
+        where [.createMachine, .cloneMachine, .backUpMachine, .backUpStack, .forkStack].contains(operation.spec.kind)
             && !operation.status.state.isFinal
         {
             try await repositories.operations.updateStatus(operation.metadata.id) { $0.state = .cancelled }
+        }
+    }
+
+    /// A fork that the store has as unfinished may have become whole, and a TTL may have been extended.
+    private func keepStacks() async throws {
+        for stack in try await repositories.stacks.list().items {
+            try await change(stack.metadata.id) { loaded in
+                let before = loaded.record.spec
+                loaded.record.spec.removal = nil
+                loaded.record.spec.fork?.deadline = nil
+                loaded.record.spec.fork?.expiresAt = nil
+                return loaded.record.spec == before ? [] : ["it is not removed until someone asks for that"]
+            }
         }
     }
 

@@ -103,7 +103,9 @@ package struct ClusterPortClaims: Sendable {
     /// Stores whether a VM takes connections on a node. Writes nothing if that is unchanged.
     func report(_ machine: VirtualMachine, on node: NodeID) async throws {
         let (id, status) = (machine.metadata.id, machine.status)
-        let isUp = [.starting, .running, .paused, .unknown].contains(status.phase) && !machine.spec.deleting
+        let hasRun = [.starting, .running, .paused, .unknown].contains(status.phase)
+        // A connection that reaches the node of a sleeping VM wakes it.
+        let isUp = (hasRun || machine.isDormant) && !machine.spec.deleting
         let isReady = machine.takesConnections
         let key = KeySpace.clusterPortBackend(id)
         let value = isUp ? try ClusterPortClaim.Backend.format.encode(.init(node: node, isReady: isReady)) : nil

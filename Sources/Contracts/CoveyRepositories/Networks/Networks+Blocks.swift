@@ -2,11 +2,12 @@ internal import CoveyModel
 
 /// Which block a network has. All stand in one record, which every transaction compares that adds or takes one away.
 extension Networks {
+    private static let choiceLength = 20
     /// Blocks that are chosen from, in this order: of 4096 addresses each, and seldom used by others.
     private static let choices: [AddressBlock] = {
         let heads: [UInt32] = (83...127).map { 10 << 24 | $0 << 16 } + (20...31).map { 172 << 24 | $0 << 16 }
         return heads.flatMap { head in
-            (0..<16).compactMap { AddressBlock(.v4(IPv4Address(bits: head | $0 << 12)), length: 20) }
+            (0..<16).compactMap { AddressBlock(.v4(IPv4Address(bits: head | $0 << 12)), length: choiceLength) }
         }
     }()
 
@@ -35,10 +36,12 @@ extension Networks {
                 remedy: "remove unused networks")
         }
         // What goes everywhere is no block that anything else is in.
-        let routed = routed.filter { $0.length > 0 }
+        let routed = routed.filter { $0.length > 0 } + request.formerBlocks
+        // A copy has every offset of its original.
+        let length = request.formerBlocks.map(\.length).reduce(Networks.choiceLength, min)
         let block =
             request.block
-            ?? Networks.choices.first { choice in
+            ?? Networks.choices.lazy.compactMap { AddressBlock($0.address, length: length) }.first { choice in
                 !routed.contains { $0.overlaps(choice) } && !blocks.networks.contains { $0.block.overlaps(choice) }
             }
         guard let block else {
@@ -56,6 +59,7 @@ extension Networks {
             block: block, block6: block6, isolated: request.isolated, reachesHost: request.reachesHost,
             egress: request.egress)
         if let mtu = request.mtu { spec.mtu = mtu }
+        spec.formerBlocks = request.formerBlocks
         try spec.check()
         for block in [block, block6].compactMap({ $0 }) {
             try refuse(block, overlapping: blocks, of: tenant, network: request.name)

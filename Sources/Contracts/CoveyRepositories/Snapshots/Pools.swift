@@ -189,7 +189,7 @@ extension PoolClaim {
         let given = secrets.isEmpty ? [] : [secrets.description]
         let more = annotations.map { "annotation \($0)=\($1)" } + (onExpiry.map { ["on expiry \($0.rawValue)"] } ?? [])
         return ["\(removeWhenStopped)"] + options.sorted() + command + more.sorted() + (isolated ? ["isolated"] : [])
-            + given
+            + given + (autoResume.map { ["auto resume \($0.wholeMilliseconds)"] } ?? [])
     }
 }
 

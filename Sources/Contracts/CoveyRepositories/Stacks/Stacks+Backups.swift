@@ -21,6 +21,7 @@ extension Stacks {
             let earlier = try await core.store.get(KeySpace.request("\(tenant)", requestID))
             result = try await table.firstResult(earlier, requestID: requestID, digest: digest)?.operation
             guard result == nil else { return }
+            try record.requireSettled()
             guard record.spec.restore == nil else {
                 throw CoveyError(
                     .conflict, "the restore of stack \(name) is unfinished",
@@ -79,11 +80,16 @@ extension Stacks {
         operation.spec.node = node
         operation.spec.stackBackup?.share = share
         operation.status = OperationStatus()
+        try await add(operation, on: node)
+    }
+
+    /// Stores an operation that belongs to no request of a client; idempotent.
+    func add(_ operation: Operation, on node: NodeID) async throws {
         var draft = Draft()
         try Operations(core).table.add(operation, node: node, uidSlot: nil, to: &draft)
-        draft.put(KeySpace.operation(operation.spec, id), Array(operation.metadata.tenant.utf8))
+        draft.put(KeySpace.operation(operation.spec, operation.metadata.id), Array(operation.metadata.tenant.utf8))
         // It fails only if an earlier attempt has created it.
-        _ = try await core.settle("requesting a backup on node \(node)") {
+        _ = try await core.settle("requesting an operation on node \(node)") {
             try await core.store.transact(draft.transaction)
         }
     }

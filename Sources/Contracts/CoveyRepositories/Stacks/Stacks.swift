@@ -70,9 +70,11 @@ package struct Stacks: ResourceRepository {
         try await core.store.changed(KeySpace.resources(.stack, nil), after: revision, until: time, clock: clock)
     }
 
-    /// Removes the records of stacks that have no members, no schedule and no unfinished restore.
+    /// Removes the records of stacks that have no members, no schedule, no TTL and nothing unfinished.
     package func sweep() async throws {
-        let idle = try await list().items.filter { $0.spec.backups == nil && $0.spec.restore == nil }
+        let idle = try await list().items.filter {
+            $0.spec.backups == nil && $0.spec.restore == nil && $0.spec.fork?.expiresAt == nil && $0.unfinished == nil
+        }
         for tenant in Set(idle.map(\.metadata.tenant)) {
             for case (let members, let record?) in try await survey(Tenant(tenant))
             where members.isEmpty && idle.contains(record) {
@@ -91,6 +93,13 @@ package struct Stacks: ResourceRepository {
         let entry = try await core.store.get(KeySpace.name(.stack, "\(tenant)", name))
         guard let id = entry.flatMap({ Identifier<StackRecord>($0.text) }) else { return nil }
         return try await ifFound { try await table.load(id) }
+    }
+}
+
+extension Machines {
+    /// The VMs whose labels name a stack.
+    package func list(_ tenant: Tenant, ofStack name: String) async throws -> [VirtualMachine] {
+        try await table.list(tenant, mention: "\"\(name)\"").items.filter { $0.metadata.labels.stackName == name }
     }
 }
 

@@ -117,6 +117,7 @@ extension VirtualMachine {
         case .running: isReady ? "it is ready" : "it is not ready yet"
         case .paused: spec.waitsInPool ? "it is idle in its pool" : "its vCPUs are paused"
         case .stopping: "it is shutting down"
+        case .stopped where spec.isAsleep: "it sleeps until a connection or a session wakes it"
         case .stopped, .failed:
             status.suspended == nil
                 ? status.lastEndSentence ?? "it has not been started yet" : "its memory is saved for the next start"

@@ -68,7 +68,8 @@ struct ContainerEvent: Sendable {
         let (before, after) = (old?.machine, new.machine)
         let (wasUp, wasPaused) = (before?.isUp == true, before?.isPaused == true)
         let hasRun = after.run != before?.run && after.status.lastEnd != nil
-        let isNewRun = wasUp ? after.run != before?.run && !wasPaused : after.isUp || hasRun
+        let isNewRun =
+            wasUp ? after.run != before?.run && !wasPaused && before?.isDormant != true : after.isUp || hasRun
         if old == nil { add("create", after.metadata.createdAt) }
         if let old, old.name != new.name { add("rename") }
         if isNewRun, wasUp { add("die", code: before?.status.exitCode.map(Int.init) ?? 137) }

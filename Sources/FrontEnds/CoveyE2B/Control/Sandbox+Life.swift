@@ -29,14 +29,24 @@ extension Sandbox {
     }
 
     func resume(for timeout: Duration, cold: Bool = false) async throws {
-        // A start would cancel a stop or a suspend that is under way.
-        if machine.spec.wanted == .stopped {
-            _ = try await client.machines.wait(machine.metadata.id, within: .seconds(300)) {
-                $0.spec.wanted != .stopped || $0.status.phase.holdsNothing
-            }
-        }
+        try await waitUntilPaused()
         try await client.operations.complete(
             client.machines.start(vm, cold: cold, ttl: PendingTTL(timeout, action: options.onExpiry)))
+    }
+
+    /// Ends the sleep of a sandbox with `auto_resume`. One of an earlier release has that only in its annotation.
+    func wake() async throws {
+        guard machine.spec.isAsleep else { return try await resume(for: options.resumedTimeout) }
+        try await waitUntilPaused()
+        try await client.operations.complete(client.machines.start(vm))
+    }
+
+    /// A start would cancel a stop or a suspend that is under way.
+    private func waitUntilPaused() async throws {
+        guard machine.spec.wanted == .stopped else { return }
+        _ = try await client.machines.wait(machine.metadata.id, within: .seconds(300)) {
+            $0.spec.wanted != .stopped || $0.status.phase.holdsNothing
+        }
     }
 
     /// Each copy, or why it does not exist.

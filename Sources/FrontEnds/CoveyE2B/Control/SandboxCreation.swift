@@ -21,6 +21,7 @@ struct SandboxCreation {
         claim.ttl = try body.timeout()
         claim.ttlFromStart = true
         claim.onExpiry = options.onExpiry
+        claim.autoResume = options.resumes ? options.resumedTimeout : nil
         claim.isolated = true
         let headers = try NetworkRules.headers(body.object("network"))
         if !headers.isEmpty { claim.secrets.headers = headers }
@@ -95,6 +96,7 @@ struct SandboxCreation {
         vm.environment = claim.environment
         vm.ttl = claim.ttl
         vm.onExpiry = claim.onExpiry
+        vm.autoResume = claim.autoResume
         vm.egress = claim.egress
         vm.runtimeOptions.headers = claim.secrets.headers ?? []
         return try await client.machines.create(vm, requestID: id)

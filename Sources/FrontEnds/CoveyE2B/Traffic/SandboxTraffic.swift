@@ -73,7 +73,7 @@ struct SandboxTraffic: Sendable {
     private func awake(_ sandbox: Sandbox) async throws -> Sandbox {
         if !sandbox.isRunning {
             guard sandbox.options.resumes, sandbox.machine.spec.suspends else { throw Self.gone }
-            try await sandbox.resume(for: .seconds(min(max(sandbox.options.timeoutSeconds, 300), 365 * 86400)))
+            try await sandbox.wake()
         } else if sandbox.machine.status.phase != .running || sandbox.machine.pendingFork != nil {
             _ = try await sandbox.client.machines.wait(sandbox.machine.metadata.id, within: .seconds(120)) {
                 $0.status.phase == .running && $0.pendingFork == nil || Sandbox($0, sandbox.client)?.isRunning != true

@@ -190,6 +190,7 @@ extension OperationKind: WireEnumeration {
         case .migrateMachine: .migrateMachine
         case .backUpMachine: .backUpMachine
         case .backUpStack: .backUpStack
+        case .forkStack: .forkStack
         case .deleteSnapshot: .deleteSnapshot
         }
     }

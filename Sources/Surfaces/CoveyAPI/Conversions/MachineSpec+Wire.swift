@@ -1,5 +1,5 @@
 package import CoveyModel
-internal import SwiftProtobuf
+package import SwiftProtobuf
 
 // The three messages that carry VM options: the spec, the create request and the update request.
 
@@ -66,6 +66,9 @@ extension Covey_V1_MachineSpec {
         if let health = model.health { self.health = Covey_V1_HealthCheck(health) }
         if let instant = model.expiresAt { expiresAt = Google_Protobuf_Timestamp(instant) }
         if let idle = model.idleStopMilliseconds { idleStopMilliseconds = idle }
+        if let idle = model.idleMilliseconds { idleMilliseconds = idle }
+        if let ttl = model.autoResumeMilliseconds { autoResumeMilliseconds = ttl }
+        sleeps = model.sleeps
         startAtBoot = model.startAtBoot
         nested = model.nested
         if let limit = model.cpuLimit { cpuLimitMillis = limit.millis }
@@ -138,6 +141,9 @@ extension MachineSpec {
         if message.hasHealth { health = try HealthCheck(message.health, "spec.health") }
         if message.hasExpiresAt { expiresAt = try Timestamp(message.expiresAt) }
         if message.hasIdleStopMilliseconds { idleStopMilliseconds = message.idleStopMilliseconds }
+        if message.hasIdleMilliseconds { idleMilliseconds = message.idleMilliseconds }
+        if message.hasAutoResumeMilliseconds { autoResumeMilliseconds = message.autoResumeMilliseconds }
+        sleeps = message.sleeps
         startAtBoot = message.startAtBoot
         nested = message.nested
         if message.hasCpuLimitMillis { cpuLimit = CPULimit(millis: message.cpuLimitMillis) }
@@ -215,6 +221,8 @@ extension Covey_V1_CreateVirtualMachineRequest {
         if let health = model.health { self.health = Covey_V1_HealthCheck(health) }
         if let ttl = model.ttl { self.ttl = Google_Protobuf_Duration(milliseconds: ttl.wholeMilliseconds) }
         if let idle = model.idleStop { idleStop = Google_Protobuf_Duration(milliseconds: idle.wholeMilliseconds) }
+        if let time = model.idle { idle = Google_Protobuf_Duration(milliseconds: time.wholeMilliseconds) }
+        if let ttl = model.autoResume { autoResume = Google_Protobuf_Duration(milliseconds: ttl.wholeMilliseconds) }
         startAtBoot = model.startAtBoot
         nested = model.nested
         if let limit = model.cpuLimit { cpuLimitMillis = limit.millis }
@@ -273,6 +281,8 @@ extension MachineRequest {
         if message.hasHealth { health = try HealthCheck(message.health, "health") }
         if message.hasTtl { ttl = .milliseconds(try message.ttl.milliseconds("ttl")) }
         if message.hasIdleStop { idleStop = .milliseconds(try message.idleStop.milliseconds("idle_stop")) }
+        if message.hasIdle { idle = .milliseconds(try message.idle.milliseconds("idle")) }
+        if message.hasAutoResume { autoResume = .milliseconds(try message.autoResume.milliseconds("auto_resume")) }
         startAtBoot = message.startAtBoot
         nested = message.nested
         if message.hasCpuLimitMillis { cpuLimit = CPULimit(millis: message.cpuLimitMillis) }
@@ -336,11 +346,8 @@ extension Covey_V1_UpdateVirtualMachineRequest {
         case .never: ttl = Google_Protobuf_Duration(milliseconds: 0)
         case .after(let time): ttl = Google_Protobuf_Duration(milliseconds: time.wholeMilliseconds)
         }
-        switch model.life.idleStop {
-        case nil: break
-        case .never: idleStop = Google_Protobuf_Duration(milliseconds: 0)
-        case .after(let time): idleStop = Google_Protobuf_Duration(milliseconds: time.wholeMilliseconds)
-        }
+        if let change = model.life.idleStop { idleStop = Google_Protobuf_Duration(change) }
+        if let change = model.life.idle { idle = Google_Protobuf_Duration(change) }
         if let startAtBoot = model.life.startAtBoot { self.startAtBoot = startAtBoot }
         onHostShutdown = model.life.onHostShutdown.wire
         onExpiry = model.life.onExpiry.wire
@@ -398,10 +405,8 @@ extension MachineLifeChange {
             let ttl = try message.ttl.milliseconds("ttl")
             expiry = ttl == 0 ? .never : .after(.milliseconds(ttl))
         }
-        if message.hasIdleStop {
-            let idle = try message.idleStop.milliseconds("idle_stop")
-            idleStop = idle == 0 ? .never : .after(.milliseconds(idle))
-        }
+        if message.hasIdleStop { idleStop = try IdleChange(message.idleStop, "idle_stop") }
+        if message.hasIdle { idle = try IdleChange(message.idle, "idle") }
         if message.hasStartAtBoot { startAtBoot = message.startAtBoot }
         onHostShutdown = try HostShutdownAction.optional(message.onHostShutdown, "on_host_shutdown")
         onExpiry = try ExpiryAction.optional(message.onExpiry, "on_expiry")
@@ -424,5 +429,23 @@ extension [String] {
             }
             return list
         }.flatMap(\.self)
+    }
+}
+
+extension Google_Protobuf_Duration {
+    /// Never is 0.
+    package init(_ change: IdleChange) {
+        switch change {
+        case .never: self.init(milliseconds: 0)
+        case .after(let time): self.init(milliseconds: time.wholeMilliseconds)
+        }
+    }
+}
+
+extension IdleChange {
+    /// Errors: ``ErrorCode/invalid`` naming the field.
+    package init(_ message: Google_Protobuf_Duration, _ field: String) throws(CoveyError) {
+        let milliseconds = try message.milliseconds(field)
+        self = milliseconds == 0 ? .never : .after(.milliseconds(milliseconds))
     }
 }

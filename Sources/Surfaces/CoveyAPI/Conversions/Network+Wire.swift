@@ -22,6 +22,7 @@ extension Covey_V1_Network {
         spec.reachesHost = model.spec.reachesHost
         spec.egress = model.spec.egress.description
         spec.deleting = model.spec.deleting
+        spec.formerBlocks = model.spec.formerBlocks.map(\.description)
         status.conditions = model.status.conditions.map { Covey_V1_Condition($0) }
     }
 }
@@ -35,6 +36,9 @@ extension Network {
             mtu: try Int(wire: message.spec.mtu, "spec.mtu"), isolated: message.spec.isolated,
             reachesHost: message.spec.reachesHost, egress: try EgressPolicy(wire: message.spec.egress, "spec.egress"))
         spec.deleting = message.spec.deleting
+        spec.formerBlocks = try message.spec.formerBlocks.converted { block throws(CoveyError) in
+            try AddressBlock(wire: block, "spec.former_blocks")
+        }
         var status = NetworkStatus()
         status.conditions = try message.status.conditions.converted { condition throws(CoveyError) in
             try Condition(condition)

@@ -41,6 +41,7 @@ extension Covey_V1_TakeFromPoolRequest {
         if let ttl = claim.ttl { self.ttl = .init(milliseconds: ttl.wholeMilliseconds) }
         if let egress = claim.egress { self.egress = egress.description }
         ttlFromStart = claim.ttlFromStart
+        if let ttl = claim.autoResume { autoResume = .init(milliseconds: ttl.wholeMilliseconds) }
         if !claim.secrets.isEmpty { secrets = Covey_V1_SecretChange(claim.secrets) }
         if let exec = claim.commandExec { commandExec = exec }
         (annotations, onExpiry, isolated) = (claim.annotations, claim.onExpiry.wire, claim.isolated)
@@ -59,6 +60,7 @@ extension PoolClaim {
         isolated = message.isolated
         secrets = try SecretChange(message.secrets)
         ttlFromStart = message.ttlFromStart
+        if message.hasAutoResume { autoResume = .milliseconds(try message.autoResume.milliseconds("auto_resume")) }
     }
 }
 
@@ -72,6 +74,7 @@ extension Covey_V1_RestoreSnapshotRequest {
                 if hasSecrets { $0.secrets = secrets }
                 $0.ttlFromStart = ttlFromStart
                 if hasTtl { $0.ttl = ttl }
+                if hasAutoResume { $0.autoResume = autoResume }
                 if hasEgress { $0.egress = egress }
             }
         }
@@ -81,6 +84,7 @@ extension Covey_V1_RestoreSnapshotRequest {
             if new.hasSecrets { secrets = new.secrets }
             ttlFromStart = new.ttlFromStart
             if new.hasTtl { ttl = new.ttl }
+            if new.hasAutoResume { autoResume = new.autoResume }
             if new.hasEgress { egress = new.egress }
         }
     }

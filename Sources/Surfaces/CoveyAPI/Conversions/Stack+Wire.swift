@@ -11,6 +11,9 @@ extension Covey_V1_Stack {
         services = model.services
         volumes = model.volumes
         running = Int64(model.running)
+        sleeping = Int64(model.sleeping)
+        if let name = model.original { original = name }
+        if let instant = model.expiresAt { expiresAt = Google_Protobuf_Timestamp(instant) }
         if let schedule = model.backups { backups = Covey_V1_BackupSchedule(schedule) }
         if let status = model.backup { backup = Covey_V1_BackupStatus(status) }
         if let text = model.warning { warning = text }
@@ -25,6 +28,9 @@ extension StackSummary {
         services = message.services
         volumes = message.volumes
         running = Int(message.running)
+        sleeping = Int(message.sleeping)
+        if message.hasOriginal { original = message.original }
+        if message.hasExpiresAt { expiresAt = try Timestamp(message.expiresAt) }
         if message.hasBackups { backups = try BackupSchedule(message.backups) }
         if message.hasBackup { backup = try BackupStatus(message.backup) }
         if message.hasWarning { warning = message.warning }

@@ -48,6 +48,7 @@ package nonisolated enum Covey_V1_OperationKind: SwiftProtobuf.Enum, Swift.CaseI
   case migrateMachine // = 400
   case backUpMachine // = 550
   case backUpStack // = 551
+  case forkStack // = 590
   case UNRECOGNIZED(Int)
 
   package init() {
@@ -80,6 +81,7 @@ package nonisolated enum Covey_V1_OperationKind: SwiftProtobuf.Enum, Swift.CaseI
     case 400: self = .migrateMachine
     case 550: self = .backUpMachine
     case 551: self = .backUpStack
+    case 590: self = .forkStack
     default: self = .UNRECOGNIZED(rawValue)
     }
   }
@@ -110,6 +112,7 @@ package nonisolated enum Covey_V1_OperationKind: SwiftProtobuf.Enum, Swift.CaseI
     case .migrateMachine: return 400
     case .backUpMachine: return 550
     case .backUpStack: return 551
+    case .forkStack: return 590
     case .UNRECOGNIZED(let i): return i
     }
   }
@@ -140,6 +143,7 @@ package nonisolated enum Covey_V1_OperationKind: SwiftProtobuf.Enum, Swift.CaseI
     .migrateMachine,
     .backUpMachine,
     .backUpStack,
+    .forkStack,
   ]
 
 }
@@ -525,7 +529,7 @@ package nonisolated struct Covey_V1_CancelOperationRequest: Sendable {
 fileprivate nonisolated let _protobuf_package = "covey.v1"
 
 nonisolated extension Covey_V1_OperationKind: SwiftProtobuf._ProtoNameProviding {
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0OPERATION_KIND_UNSPECIFIED\0\u{1}OPERATION_KIND_CREATE_MACHINE\0\u{1}OPERATION_KIND_START_MACHINE\0\u{1}OPERATION_KIND_STOP_MACHINE\0\u{1}OPERATION_KIND_KILL_MACHINE\0\u{1}OPERATION_KIND_RESTART_MACHINE\0\u{1}OPERATION_KIND_DELETE_MACHINE\0\u{1}OPERATION_KIND_BUILD_IMAGE\0\u{1}OPERATION_KIND_DELETE_IMAGE\0\u{1}OPERATION_KIND_IMPORT_KERNEL\0\u{1}OPERATION_KIND_DELETE_KERNEL\0\u{2}\u{a}OPERATION_KIND_CREATE_VOLUME\0\u{1}OPERATION_KIND_RESIZE_VOLUME\0\u{1}OPERATION_KIND_DELETE_VOLUME\0\u{2}N\u{1}OPERATION_KIND_CLONE_MACHINE\0\u{2}\u{14}OPERATION_KIND_PAUSE_MACHINE\0\u{1}OPERATION_KIND_RESUME_MACHINE\0\u{2}s\u{2}OPERATION_KIND_SUSPEND_MACHINE\0\u{1}OPERATION_KIND_FORK_MACHINE\0\u{1}OPERATION_KIND_SNAPSHOT_MACHINE\0\u{1}OPERATION_KIND_DELETE_SNAPSHOT\0\u{2}a\u{1}OPERATION_KIND_MIGRATE_MACHINE\0\u{2}V\u{2}OPERATION_KIND_BACK_UP_MACHINE\0\u{1}OPERATION_KIND_BACK_UP_STACK\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0OPERATION_KIND_UNSPECIFIED\0\u{1}OPERATION_KIND_CREATE_MACHINE\0\u{1}OPERATION_KIND_START_MACHINE\0\u{1}OPERATION_KIND_STOP_MACHINE\0\u{1}OPERATION_KIND_KILL_MACHINE\0\u{1}OPERATION_KIND_RESTART_MACHINE\0\u{1}OPERATION_KIND_DELETE_MACHINE\0\u{1}OPERATION_KIND_BUILD_IMAGE\0\u{1}OPERATION_KIND_DELETE_IMAGE\0\u{1}OPERATION_KIND_IMPORT_KERNEL\0\u{1}OPERATION_KIND_DELETE_KERNEL\0\u{2}\u{a}OPERATION_KIND_CREATE_VOLUME\0\u{1}OPERATION_KIND_RESIZE_VOLUME\0\u{1}OPERATION_KIND_DELETE_VOLUME\0\u{2}N\u{1}OPERATION_KIND_CLONE_MACHINE\0\u{2}\u{14}OPERATION_KIND_PAUSE_MACHINE\0\u{1}OPERATION_KIND_RESUME_MACHINE\0\u{2}s\u{2}OPERATION_KIND_SUSPEND_MACHINE\0\u{1}OPERATION_KIND_FORK_MACHINE\0\u{1}OPERATION_KIND_SNAPSHOT_MACHINE\0\u{1}OPERATION_KIND_DELETE_SNAPSHOT\0\u{2}a\u{1}OPERATION_KIND_MIGRATE_MACHINE\0\u{2}V\u{2}OPERATION_KIND_BACK_UP_MACHINE\0\u{1}OPERATION_KIND_BACK_UP_STACK\0\u{2}'OPERATION_KIND_FORK_STACK\0")
 }
 
 nonisolated extension Covey_V1_OperationState: SwiftProtobuf._ProtoNameProviding {

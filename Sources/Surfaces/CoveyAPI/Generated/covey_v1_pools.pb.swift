@@ -351,6 +351,16 @@ package nonisolated struct Covey_V1_TakeFromPoolRequest: @unchecked Sendable {
   /// Clears the value of `secrets`. Subsequent reads from it will return its default value.
   package mutating func clearSecrets() {_uniqueStorage()._secrets = nil}
 
+  /// Makes every suspend a sleep. A wake gives the VM this time to live.
+  package var autoResume: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_storage._autoResume ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_uniqueStorage()._autoResume = newValue}
+  }
+  /// Returns true if `autoResume` has been explicitly set.
+  package var hasAutoResume: Bool {_storage._autoResume != nil}
+  /// Clears the value of `autoResume`. Subsequent reads from it will return its default value.
+  package mutating func clearAutoResume() {_uniqueStorage()._autoResume = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -816,7 +826,7 @@ nonisolated extension Covey_V1_DeletePoolResponse: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".TakeFromPoolRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{3}remove_when_stopped\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{3}command_exec\0\u{1}annotations\0\u{3}on_expiry\0\u{1}isolated\0\u{3}ttl_from_start\0\u{1}secrets\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{3}remove_when_stopped\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{3}command_exec\0\u{1}annotations\0\u{3}on_expiry\0\u{1}isolated\0\u{3}ttl_from_start\0\u{1}secrets\0\u{3}auto_resume\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -834,6 +844,7 @@ nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, Swift
     var _isolated: Bool = false
     var _ttlFromStart: Bool = false
     var _secrets: Covey_V1_SecretChange? = nil
+    var _autoResume: SwiftProtobuf.Google_Protobuf_Duration? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -859,6 +870,7 @@ nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, Swift
       _isolated = source._isolated
       _ttlFromStart = source._ttlFromStart
       _secrets = source._secrets
+      _autoResume = source._autoResume
     }
   }
 
@@ -892,6 +904,7 @@ nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, Swift
         case 13: try { try decoder.decodeSingularBoolField(value: &_storage._isolated) }()
         case 14: try { try decoder.decodeSingularBoolField(value: &_storage._ttlFromStart) }()
         case 15: try { try decoder.decodeSingularMessageField(value: &_storage._secrets) }()
+        case 16: try { try decoder.decodeSingularMessageField(value: &_storage._autoResume) }()
         default: break
         }
       }
@@ -949,6 +962,9 @@ nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, Swift
       try { if let v = _storage._secrets {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 15)
       } }()
+      try { if let v = _storage._autoResume {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 16)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -973,6 +989,7 @@ nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, Swift
         if _storage._isolated != rhs_storage._isolated {return false}
         if _storage._ttlFromStart != rhs_storage._ttlFromStart {return false}
         if _storage._secrets != rhs_storage._secrets {return false}
+        if _storage._autoResume != rhs_storage._autoResume {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -476,6 +476,16 @@ package nonisolated struct Covey_V1_RestoreSnapshotRequest: @unchecked Sendable 
   /// Clears the value of `secrets`. Subsequent reads from it will return its default value.
   package mutating func clearSecrets() {_uniqueStorage()._secrets = nil}
 
+  /// Makes every suspend a sleep. A wake gives the VM this time to live.
+  package var autoResume: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_storage._autoResume ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_uniqueStorage()._autoResume = newValue}
+  }
+  /// Returns true if `autoResume` has been explicitly set.
+  package var hasAutoResume: Bool {_storage._autoResume != nil}
+  /// Clears the value of `autoResume`. Subsequent reads from it will return its default value.
+  package mutating func clearAutoResume() {_uniqueStorage()._autoResume = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1272,7 +1282,7 @@ nonisolated extension Covey_V1_DeleteSnapshotRequest: SwiftProtobuf.Message, Swi
 
 nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RestoreSnapshotRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{1}cold\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{1}annotations\0\u{3}on_expiry\0\u{1}isolated\0\u{3}overwrite_volumes\0\u{3}ttl_from_start\0\u{1}secrets\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{1}cold\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{1}annotations\0\u{3}on_expiry\0\u{1}isolated\0\u{3}overwrite_volumes\0\u{3}ttl_from_start\0\u{1}secrets\0\u{3}auto_resume\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -1290,6 +1300,7 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
     var _overwriteVolumes: Bool = false
     var _ttlFromStart: Bool = false
     var _secrets: Covey_V1_SecretChange? = nil
+    var _autoResume: SwiftProtobuf.Google_Protobuf_Duration? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1315,6 +1326,7 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
       _overwriteVolumes = source._overwriteVolumes
       _ttlFromStart = source._ttlFromStart
       _secrets = source._secrets
+      _autoResume = source._autoResume
     }
   }
 
@@ -1348,6 +1360,7 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
         case 13: try { try decoder.decodeSingularBoolField(value: &_storage._overwriteVolumes) }()
         case 14: try { try decoder.decodeSingularBoolField(value: &_storage._ttlFromStart) }()
         case 15: try { try decoder.decodeSingularMessageField(value: &_storage._secrets) }()
+        case 16: try { try decoder.decodeSingularMessageField(value: &_storage._autoResume) }()
         default: break
         }
       }
@@ -1405,6 +1418,9 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
       try { if let v = _storage._secrets {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 15)
       } }()
+      try { if let v = _storage._autoResume {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 16)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1429,6 +1445,7 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
         if _storage._overwriteVolumes != rhs_storage._overwriteVolumes {return false}
         if _storage._ttlFromStart != rhs_storage._ttlFromStart {return false}
         if _storage._secrets != rhs_storage._secrets {return false}
+        if _storage._autoResume != rhs_storage._autoResume {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -48,10 +48,52 @@ package enum Covey_V1_Stacks: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "Fork" metadata.
+        package enum Fork: Sendable {
+            /// Request type for "Fork".
+            package typealias Input = Covey_V1_ForkStackRequest
+            /// Response type for "Fork".
+            package typealias Output = Covey_V1_ForkStackResponse
+            /// Descriptor for "Fork".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Stacks"),
+                method: "Fork",
+                type: .unary
+            )
+        }
+        /// Namespace for "Update" metadata.
+        package enum Update: Sendable {
+            /// Request type for "Update".
+            package typealias Input = Covey_V1_UpdateStackRequest
+            /// Response type for "Update".
+            package typealias Output = Covey_V1_Stack
+            /// Descriptor for "Update".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Stacks"),
+                method: "Update",
+                type: .unary
+            )
+        }
+        /// Namespace for "Delete" metadata.
+        package enum Delete: Sendable {
+            /// Request type for "Delete".
+            package typealias Input = Covey_V1_DeleteStackRequest
+            /// Response type for "Delete".
+            package typealias Output = Covey_V1_DeleteStackResponse
+            /// Descriptor for "Delete".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Stacks"),
+                method: "Delete",
+                type: .unary
+            )
+        }
         /// Descriptors for all methods in the "covey.v1.Stacks" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             List.descriptor,
-            Declare.descriptor
+            Declare.descriptor,
+            Fork.descriptor,
+            Update.descriptor,
+            Delete.descriptor
         ]
     }
 }
@@ -113,6 +155,61 @@ extension Covey_V1_Stacks {
             request: GRPCCore.StreamingServerRequest<Covey_V1_DeclareStackRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_DeclareStackResponse>
+
+        /// Handle the "Fork" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Makes a running copy of a stack, with its own volumes, networks and host ports. Returns when the copy runs. If the
+        /// > call fails or is cancelled, the copy is removed.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_ForkStackRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_ForkStackResponse` messages.
+        func fork(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_ForkStackRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ForkStackResponse>
+
+        /// Handle the "Update" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Changes the idle time of all VMs of a stack, or the time to live of a copy.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_UpdateStackRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_Stack` messages.
+        func update(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_UpdateStackRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Stack>
+
+        /// Handle the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Removes a stack's VMs, services and networks, and returns when they are gone. The removal outlasts the call.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_DeleteStackRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_DeleteStackResponse` messages.
+        func delete(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_DeleteStackRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_DeleteStackResponse>
     }
 
     /// Service protocol for the "covey.v1.Stacks" service.
@@ -158,6 +255,61 @@ extension Covey_V1_Stacks {
             request: GRPCCore.ServerRequest<Covey_V1_DeclareStackRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_DeclareStackResponse>
+
+        /// Handle the "Fork" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Makes a running copy of a stack, with its own volumes, networks and host ports. Returns when the copy runs. If the
+        /// > call fails or is cancelled, the copy is removed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ForkStackRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_ForkStackResponse` message.
+        func fork(
+            request: GRPCCore.ServerRequest<Covey_V1_ForkStackRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_ForkStackResponse>
+
+        /// Handle the "Update" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Changes the idle time of all VMs of a stack, or the time to live of a copy.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_UpdateStackRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_Stack` message.
+        func update(
+            request: GRPCCore.ServerRequest<Covey_V1_UpdateStackRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_Stack>
+
+        /// Handle the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Removes a stack's VMs, services and networks, and returns when they are gone. The removal outlasts the call.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_DeleteStackRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_DeleteStackResponse` message.
+        func delete(
+            request: GRPCCore.ServerRequest<Covey_V1_DeleteStackRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_DeleteStackResponse>
     }
 
     /// Simple service protocol for the "covey.v1.Stacks" service.
@@ -201,6 +353,61 @@ extension Covey_V1_Stacks {
             request: Covey_V1_DeclareStackRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_DeclareStackResponse
+
+        /// Handle the "Fork" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Makes a running copy of a stack, with its own volumes, networks and host ports. Returns when the copy runs. If the
+        /// > call fails or is cancelled, the copy is removed.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_ForkStackRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_ForkStackResponse` to respond with.
+        func fork(
+            request: Covey_V1_ForkStackRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_ForkStackResponse
+
+        /// Handle the "Update" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Changes the idle time of all VMs of a stack, or the time to live of a copy.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_UpdateStackRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_Stack` to respond with.
+        func update(
+            request: Covey_V1_UpdateStackRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_Stack
+
+        /// Handle the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Removes a stack's VMs, services and networks, and returns when they are gone. The removal outlasts the call.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_DeleteStackRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_DeleteStackResponse` to respond with.
+        func delete(
+            request: Covey_V1_DeleteStackRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_DeleteStackResponse
     }
 }
 
@@ -225,6 +432,39 @@ extension Covey_V1_Stacks.StreamingServiceProtocol {
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_DeclareStackResponse>(),
             handler: { request, context in
                 try await self.declare(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_V1_Stacks.Method.Fork.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ForkStackRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ForkStackResponse>(),
+            handler: { request, context in
+                try await self.fork(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_V1_Stacks.Method.Update.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_UpdateStackRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_Stack>(),
+            handler: { request, context in
+                try await self.update(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_V1_Stacks.Method.Delete.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_DeleteStackRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_DeleteStackResponse>(),
+            handler: { request, context in
+                try await self.delete(
                     request: request,
                     context: context
                 )
@@ -257,6 +497,39 @@ extension Covey_V1_Stacks.ServiceProtocol {
         )
         return GRPCCore.StreamingServerResponse(single: response)
     }
+
+    package func fork(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_ForkStackRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ForkStackResponse> {
+        let response = try await self.fork(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func update(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_UpdateStackRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Stack> {
+        let response = try await self.update(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func delete(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_DeleteStackRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_DeleteStackResponse> {
+        let response = try await self.delete(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
 }
 
 // Default implementation of methods from 'ServiceProtocol'.
@@ -281,6 +554,45 @@ extension Covey_V1_Stacks.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_DeclareStackResponse> {
         return GRPCCore.ServerResponse<Covey_V1_DeclareStackResponse>(
             message: try await self.declare(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func fork(
+        request: GRPCCore.ServerRequest<Covey_V1_ForkStackRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_ForkStackResponse> {
+        return GRPCCore.ServerResponse<Covey_V1_ForkStackResponse>(
+            message: try await self.fork(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func update(
+        request: GRPCCore.ServerRequest<Covey_V1_UpdateStackRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_Stack> {
+        return GRPCCore.ServerResponse<Covey_V1_Stack>(
+            message: try await self.update(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func delete(
+        request: GRPCCore.ServerRequest<Covey_V1_DeleteStackRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_DeleteStackResponse> {
+        return GRPCCore.ServerResponse<Covey_V1_DeleteStackResponse>(
+            message: try await self.delete(
                 request: request.message,
                 context: context
             ),
@@ -342,6 +654,76 @@ extension Covey_V1_Stacks {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_DeclareStackResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_DeclareStackResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Fork" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Makes a running copy of a stack, with its own volumes, networks and host ports. Returns when the copy runs. If the
+        /// > call fails or is cancelled, the copy is removed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ForkStackRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ForkStackRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_ForkStackResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func fork<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ForkStackRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ForkStackRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ForkStackResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ForkStackResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Update" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Changes the idle time of all VMs of a stack, or the time to live of a copy.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_UpdateStackRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_UpdateStackRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_Stack` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func update<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_UpdateStackRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_UpdateStackRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_Stack>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Stack>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Removes a stack's VMs, services and networks, and returns when they are gone. The removal outlasts the call.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_DeleteStackRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_DeleteStackRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_DeleteStackResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func delete<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_DeleteStackRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_DeleteStackRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_DeleteStackResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_DeleteStackResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
     }
 
@@ -428,6 +810,109 @@ extension Covey_V1_Stacks {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "Fork" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Makes a running copy of a stack, with its own volumes, networks and host ports. Returns when the copy runs. If the
+        /// > call fails or is cancelled, the copy is removed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ForkStackRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ForkStackRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_ForkStackResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func fork<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ForkStackRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ForkStackRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ForkStackResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ForkStackResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Stacks.Method.Fork.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Update" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Changes the idle time of all VMs of a stack, or the time to live of a copy.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_UpdateStackRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_UpdateStackRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_Stack` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func update<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_UpdateStackRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_UpdateStackRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_Stack>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Stack>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Stacks.Method.Update.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Removes a stack's VMs, services and networks, and returns when they are gone. The removal outlasts the call.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_DeleteStackRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_DeleteStackRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_DeleteStackResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func delete<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_DeleteStackRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_DeleteStackRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_DeleteStackResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_DeleteStackResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Stacks.Method.Delete.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -487,6 +972,94 @@ extension Covey_V1_Stacks.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_DeclareStackRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_DeclareStackResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Fork" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Makes a running copy of a stack, with its own volumes, networks and host ports. Returns when the copy runs. If the
+    /// > call fails or is cancelled, the copy is removed.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_ForkStackRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func fork<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_ForkStackRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ForkStackResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.fork(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ForkStackRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ForkStackResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Update" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Changes the idle time of all VMs of a stack, or the time to live of a copy.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_UpdateStackRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func update<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_UpdateStackRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Stack>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.update(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_UpdateStackRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_Stack>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Delete" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Removes a stack's VMs, services and networks, and returns when they are gone. The removal outlasts the call.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_DeleteStackRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func delete<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_DeleteStackRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_DeleteStackResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.delete(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_DeleteStackRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_DeleteStackResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -556,6 +1129,106 @@ extension Covey_V1_Stacks.ClientProtocol {
             metadata: metadata
         )
         return try await self.declare(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Fork" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Makes a running copy of a stack, with its own volumes, networks and host ports. Returns when the copy runs. If the
+    /// > call fails or is cancelled, the copy is removed.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func fork<Result>(
+        _ message: Covey_V1_ForkStackRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ForkStackResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_ForkStackRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.fork(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Update" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Changes the idle time of all VMs of a stack, or the time to live of a copy.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func update<Result>(
+        _ message: Covey_V1_UpdateStackRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Stack>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_UpdateStackRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.update(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Delete" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Removes a stack's VMs, services and networks, and returns when they are gone. The removal outlasts the call.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func delete<Result>(
+        _ message: Covey_V1_DeleteStackRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_DeleteStackResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_DeleteStackRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.delete(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -85,7 +85,7 @@ package nonisolated struct Covey_V1_Stack: @unchecked Sendable {
   /// Clears the value of `backup`. Subsequent reads from it will return its default value.
   package mutating func clearBackup() {_uniqueStorage()._backup = nil}
 
-  /// Why its backups need attention.
+  /// Why it or its backups need attention.
   package var warning: String {
     get {_storage._warning ?? String()}
     set {_uniqueStorage()._warning = newValue}
@@ -94,6 +94,32 @@ package nonisolated struct Covey_V1_Stack: @unchecked Sendable {
   package var hasWarning: Bool {_storage._warning != nil}
   /// Clears the value of `warning`. Subsequent reads from it will return its default value.
   package mutating func clearWarning() {_uniqueStorage()._warning = nil}
+
+  /// How many of its VMs are asleep.
+  package var sleeping: Int64 {
+    get {_storage._sleeping}
+    set {_uniqueStorage()._sleeping = newValue}
+  }
+
+  /// The stack that it was forked from.
+  package var original: String {
+    get {_storage._original ?? String()}
+    set {_uniqueStorage()._original = newValue}
+  }
+  /// Returns true if `original` has been explicitly set.
+  package var hasOriginal: Bool {_storage._original != nil}
+  /// Clears the value of `original`. Subsequent reads from it will return its default value.
+  package mutating func clearOriginal() {_uniqueStorage()._original = nil}
+
+  /// When it is removed with its volumes.
+  package var expiresAt: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_storage._expiresAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_uniqueStorage()._expiresAt = newValue}
+  }
+  /// Returns true if `expiresAt` has been explicitly set.
+  package var hasExpiresAt: Bool {_storage._expiresAt != nil}
+  /// Clears the value of `expiresAt`. Subsequent reads from it will return its default value.
+  package mutating func clearExpiresAt() {_uniqueStorage()._expiresAt = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -179,13 +205,197 @@ package nonisolated struct Covey_V1_DeclareStackResponse: Sendable {
   package init() {}
 }
 
+package nonisolated struct Covey_V1_ForkStackRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var tenant: String = String()
+
+  package var requestID: String = String()
+
+  package var name: String = String()
+
+  /// The name of the copy.
+  package var newName: String = String()
+
+  /// The time after which the copy is removed with its volumes.
+  package var ttl: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_ttl ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_ttl = newValue}
+  }
+  /// Returns true if `ttl` has been explicitly set.
+  package var hasTtl: Bool {self._ttl != nil}
+  /// Clears the value of `ttl`. Subsequent reads from it will return its default value.
+  package mutating func clearTtl() {self._ttl = nil}
+
+  /// The idle time after which the copy sleeps. Default: what each member has.
+  package var idle: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_idle ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_idle = newValue}
+  }
+  /// Returns true if `idle` has been explicitly set.
+  package var hasIdle: Bool {self._idle != nil}
+  /// Clears the value of `idle`. Subsequent reads from it will return its default value.
+  package mutating func clearIdle() {self._idle = nil}
+
+  /// What the copy gets of `egress`, `secrets`, `replicas`, `backups` and `cluster-ports`.
+  package var keep: [String] = []
+
+  /// The egress policy of the copy's networks, as in NetworkSpec. Default: closed.
+  package var egress: String {
+    get {_egress ?? String()}
+    set {_egress = newValue}
+  }
+  /// Returns true if `egress` has been explicitly set.
+  package var hasEgress: Bool {self._egress != nil}
+  /// Clears the value of `egress`. Subsequent reads from it will return its default value.
+  package mutating func clearEgress() {self._egress = nil}
+
+  /// The host directories that the copy gets, by those of the original. Each must exist.
+  package var directories: Dictionary<String,String> = [:]
+
+  /// Returns the plan, and creates nothing.
+  package var dryRun: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _ttl: SwiftProtobuf.Google_Protobuf_Duration? = nil
+  fileprivate var _idle: SwiftProtobuf.Google_Protobuf_Duration? = nil
+  fileprivate var _egress: String? = nil
+}
+
+package nonisolated struct Covey_V1_ForkStackResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var name: String = String()
+
+  package var members: [Covey_V1_ForkedMember] = []
+
+  /// What differs from the original, for people.
+  package var notes: [String] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// A VM of a stack's copy.
+package nonisolated struct Covey_V1_ForkedMember: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var name: String = String()
+
+  package var original: String = String()
+
+  /// One of `memory`, `boot` and `stopped`.
+  package var start: String = String()
+
+  /// Why it boots.
+  package var reason: String {
+    get {_reason ?? String()}
+    set {_reason = newValue}
+  }
+  /// Returns true if `reason` has been explicitly set.
+  package var hasReason: Bool {self._reason != nil}
+  /// Clears the value of `reason`. Subsequent reads from it will return its default value.
+  package mutating func clearReason() {self._reason = nil}
+
+  /// Empty in a dry run, as the ports are.
+  package var addresses: [String] = []
+
+  package var ports: [String] = []
+
+  package var clusterPorts: [String] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _reason: String? = nil
+}
+
+package nonisolated struct Covey_V1_UpdateStackRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var tenant: String = String()
+
+  package var requestID: String = String()
+
+  package var name: String = String()
+
+  /// 0 is never; unset leaves it unchanged.
+  package var idle: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_idle ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_idle = newValue}
+  }
+  /// Returns true if `idle` has been explicitly set.
+  package var hasIdle: Bool {self._idle != nil}
+  /// Clears the value of `idle`. Subsequent reads from it will return its default value.
+  package mutating func clearIdle() {self._idle = nil}
+
+  /// From now. 0 is never; unset leaves it unchanged.
+  package var ttl: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_ttl ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_ttl = newValue}
+  }
+  /// Returns true if `ttl` has been explicitly set.
+  package var hasTtl: Bool {self._ttl != nil}
+  /// Clears the value of `ttl`. Subsequent reads from it will return its default value.
+  package mutating func clearTtl() {self._ttl = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _idle: SwiftProtobuf.Google_Protobuf_Duration? = nil
+  fileprivate var _ttl: SwiftProtobuf.Google_Protobuf_Duration? = nil
+}
+
+package nonisolated struct Covey_V1_DeleteStackRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var tenant: String = String()
+
+  package var requestID: String = String()
+
+  package var name: String = String()
+
+  /// Also deletes the volumes that it has created or declared.
+  package var volumes: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Covey_V1_DeleteStackResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 fileprivate nonisolated let _protobuf_package = "covey.v1"
 
 nonisolated extension Covey_V1_Stack: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Stack"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}tenant\0\u{1}kind\0\u{1}machines\0\u{1}services\0\u{1}volumes\0\u{1}running\0\u{1}backups\0\u{1}backup\0\u{1}warning\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}tenant\0\u{1}kind\0\u{1}machines\0\u{1}services\0\u{1}volumes\0\u{1}running\0\u{1}backups\0\u{1}backup\0\u{1}warning\0\u{1}sleeping\0\u{1}original\0\u{3}expires_at\0")
 
   fileprivate class _StorageClass {
     var _name: String = String()
@@ -198,6 +408,9 @@ nonisolated extension Covey_V1_Stack: SwiftProtobuf.Message, SwiftProtobuf._Mess
     var _backups: Covey_V1_BackupSchedule? = nil
     var _backup: Covey_V1_BackupStatus? = nil
     var _warning: String? = nil
+    var _sleeping: Int64 = 0
+    var _original: String? = nil
+    var _expiresAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -218,6 +431,9 @@ nonisolated extension Covey_V1_Stack: SwiftProtobuf.Message, SwiftProtobuf._Mess
       _backups = source._backups
       _backup = source._backup
       _warning = source._warning
+      _sleeping = source._sleeping
+      _original = source._original
+      _expiresAt = source._expiresAt
     }
   }
 
@@ -246,6 +462,9 @@ nonisolated extension Covey_V1_Stack: SwiftProtobuf.Message, SwiftProtobuf._Mess
         case 8: try { try decoder.decodeSingularMessageField(value: &_storage._backups) }()
         case 9: try { try decoder.decodeSingularMessageField(value: &_storage._backup) }()
         case 10: try { try decoder.decodeSingularStringField(value: &_storage._warning) }()
+        case 11: try { try decoder.decodeSingularInt64Field(value: &_storage._sleeping) }()
+        case 12: try { try decoder.decodeSingularStringField(value: &_storage._original) }()
+        case 13: try { try decoder.decodeSingularMessageField(value: &_storage._expiresAt) }()
         default: break
         }
       }
@@ -288,6 +507,15 @@ nonisolated extension Covey_V1_Stack: SwiftProtobuf.Message, SwiftProtobuf._Mess
       try { if let v = _storage._warning {
         try visitor.visitSingularStringField(value: v, fieldNumber: 10)
       } }()
+      if _storage._sleeping != 0 {
+        try visitor.visitSingularInt64Field(value: _storage._sleeping, fieldNumber: 11)
+      }
+      try { if let v = _storage._original {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 12)
+      } }()
+      try { if let v = _storage._expiresAt {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 13)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -307,6 +535,9 @@ nonisolated extension Covey_V1_Stack: SwiftProtobuf.Message, SwiftProtobuf._Mess
         if _storage._backups != rhs_storage._backups {return false}
         if _storage._backup != rhs_storage._backup {return false}
         if _storage._warning != rhs_storage._warning {return false}
+        if _storage._sleeping != rhs_storage._sleeping {return false}
+        if _storage._original != rhs_storage._original {return false}
+        if _storage._expiresAt != rhs_storage._expiresAt {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -490,6 +721,307 @@ nonisolated extension Covey_V1_DeclareStackResponse: SwiftProtobuf.Message, Swif
   }
 
   package static func ==(lhs: Covey_V1_DeclareStackResponse, rhs: Covey_V1_DeclareStackResponse) -> Bool {
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_ForkStackRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ForkStackRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{1}ttl\0\u{1}idle\0\u{1}keep\0\u{1}egress\0\u{1}directories\0\u{3}dry_run\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.newName) }()
+      case 5: try { try decoder.decodeSingularMessageField(value: &self._ttl) }()
+      case 6: try { try decoder.decodeSingularMessageField(value: &self._idle) }()
+      case 7: try { try decoder.decodeRepeatedStringField(value: &self.keep) }()
+      case 8: try { try decoder.decodeSingularStringField(value: &self._egress) }()
+      case 9: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.directories) }()
+      case 10: try { try decoder.decodeSingularBoolField(value: &self.dryRun) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.tenant.isEmpty {
+      try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 1)
+    }
+    if !self.requestID.isEmpty {
+      try visitor.visitSingularStringField(value: self.requestID, fieldNumber: 2)
+    }
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 3)
+    }
+    if !self.newName.isEmpty {
+      try visitor.visitSingularStringField(value: self.newName, fieldNumber: 4)
+    }
+    try { if let v = self._ttl {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+    } }()
+    try { if let v = self._idle {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
+    } }()
+    if !self.keep.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.keep, fieldNumber: 7)
+    }
+    try { if let v = self._egress {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 8)
+    } }()
+    if !self.directories.isEmpty {
+      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.directories, fieldNumber: 9)
+    }
+    if self.dryRun != false {
+      try visitor.visitSingularBoolField(value: self.dryRun, fieldNumber: 10)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_ForkStackRequest, rhs: Covey_V1_ForkStackRequest) -> Bool {
+    if lhs.tenant != rhs.tenant {return false}
+    if lhs.requestID != rhs.requestID {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs.newName != rhs.newName {return false}
+    if lhs._ttl != rhs._ttl {return false}
+    if lhs._idle != rhs._idle {return false}
+    if lhs.keep != rhs.keep {return false}
+    if lhs._egress != rhs._egress {return false}
+    if lhs.directories != rhs.directories {return false}
+    if lhs.dryRun != rhs.dryRun {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_ForkStackResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ForkStackResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}members\0\u{1}notes\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 2: try { try decoder.decodeRepeatedMessageField(value: &self.members) }()
+      case 3: try { try decoder.decodeRepeatedStringField(value: &self.notes) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 1)
+    }
+    if !self.members.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.members, fieldNumber: 2)
+    }
+    if !self.notes.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.notes, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_ForkStackResponse, rhs: Covey_V1_ForkStackResponse) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs.members != rhs.members {return false}
+    if lhs.notes != rhs.notes {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_ForkedMember: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ForkedMember"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}original\0\u{1}start\0\u{1}reason\0\u{1}addresses\0\u{1}ports\0\u{3}cluster_ports\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.original) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.start) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self._reason) }()
+      case 5: try { try decoder.decodeRepeatedStringField(value: &self.addresses) }()
+      case 6: try { try decoder.decodeRepeatedStringField(value: &self.ports) }()
+      case 7: try { try decoder.decodeRepeatedStringField(value: &self.clusterPorts) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 1)
+    }
+    if !self.original.isEmpty {
+      try visitor.visitSingularStringField(value: self.original, fieldNumber: 2)
+    }
+    if !self.start.isEmpty {
+      try visitor.visitSingularStringField(value: self.start, fieldNumber: 3)
+    }
+    try { if let v = self._reason {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 4)
+    } }()
+    if !self.addresses.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.addresses, fieldNumber: 5)
+    }
+    if !self.ports.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.ports, fieldNumber: 6)
+    }
+    if !self.clusterPorts.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.clusterPorts, fieldNumber: 7)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_ForkedMember, rhs: Covey_V1_ForkedMember) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs.original != rhs.original {return false}
+    if lhs.start != rhs.start {return false}
+    if lhs._reason != rhs._reason {return false}
+    if lhs.addresses != rhs.addresses {return false}
+    if lhs.ports != rhs.ports {return false}
+    if lhs.clusterPorts != rhs.clusterPorts {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_UpdateStackRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".UpdateStackRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}idle\0\u{1}ttl\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._idle) }()
+      case 5: try { try decoder.decodeSingularMessageField(value: &self._ttl) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.tenant.isEmpty {
+      try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 1)
+    }
+    if !self.requestID.isEmpty {
+      try visitor.visitSingularStringField(value: self.requestID, fieldNumber: 2)
+    }
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 3)
+    }
+    try { if let v = self._idle {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
+    try { if let v = self._ttl {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_UpdateStackRequest, rhs: Covey_V1_UpdateStackRequest) -> Bool {
+    if lhs.tenant != rhs.tenant {return false}
+    if lhs.requestID != rhs.requestID {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs._idle != rhs._idle {return false}
+    if lhs._ttl != rhs._ttl {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_DeleteStackRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".DeleteStackRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}volumes\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.volumes) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.tenant.isEmpty {
+      try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 1)
+    }
+    if !self.requestID.isEmpty {
+      try visitor.visitSingularStringField(value: self.requestID, fieldNumber: 2)
+    }
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 3)
+    }
+    if self.volumes != false {
+      try visitor.visitSingularBoolField(value: self.volumes, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_DeleteStackRequest, rhs: Covey_V1_DeleteStackRequest) -> Bool {
+    if lhs.tenant != rhs.tenant {return false}
+    if lhs.requestID != rhs.requestID {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs.volumes != rhs.volumes {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_DeleteStackResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".DeleteStackResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap()
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    // Load everything into unknown fields
+    while try decoder.nextFieldNumber() != nil {}
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_DeleteStackResponse, rhs: Covey_V1_DeleteStackResponse) -> Bool {
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

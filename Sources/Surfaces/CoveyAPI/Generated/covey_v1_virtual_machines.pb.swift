@@ -1145,6 +1145,32 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `idleStopMilliseconds`. Subsequent reads from it will return its default value.
   package mutating func clearIdleStopMilliseconds() {_uniqueStorage()._idleStopMilliseconds = nil}
 
+  /// The idle time after which the VM sleeps: it is suspended until a connection or a session wakes it.
+  package var idleMilliseconds: Int64 {
+    get {_storage._idleMilliseconds ?? 0}
+    set {_uniqueStorage()._idleMilliseconds = newValue}
+  }
+  /// Returns true if `idleMilliseconds` has been explicitly set.
+  package var hasIdleMilliseconds: Bool {_storage._idleMilliseconds != nil}
+  /// Clears the value of `idleMilliseconds`. Subsequent reads from it will return its default value.
+  package mutating func clearIdleMilliseconds() {_uniqueStorage()._idleMilliseconds = nil}
+
+  /// The requested suspend is a sleep.
+  package var sleeps: Bool {
+    get {_storage._sleeps}
+    set {_uniqueStorage()._sleeps = newValue}
+  }
+
+  /// If set, every suspend is a sleep, and a wake gives the VM this time to live.
+  package var autoResumeMilliseconds: Int64 {
+    get {_storage._autoResumeMilliseconds ?? 0}
+    set {_uniqueStorage()._autoResumeMilliseconds = newValue}
+  }
+  /// Returns true if `autoResumeMilliseconds` has been explicitly set.
+  package var hasAutoResumeMilliseconds: Bool {_storage._autoResumeMilliseconds != nil}
+  /// Clears the value of `autoResumeMilliseconds`. Subsequent reads from it will return its default value.
+  package mutating func clearAutoResumeMilliseconds() {_uniqueStorage()._autoResumeMilliseconds = nil}
+
   /// Starts the VM at every host boot.
   package var startAtBoot: Bool {
     get {_storage._startAtBoot}
@@ -2704,6 +2730,26 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `idleStop`. Subsequent reads from it will return its default value.
   package mutating func clearIdleStop() {_uniqueStorage()._idleStop = nil}
 
+  /// The idle time after which the VM sleeps.
+  package var idle: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_storage._idle ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_uniqueStorage()._idle = newValue}
+  }
+  /// Returns true if `idle` has been explicitly set.
+  package var hasIdle: Bool {_storage._idle != nil}
+  /// Clears the value of `idle`. Subsequent reads from it will return its default value.
+  package mutating func clearIdle() {_uniqueStorage()._idle = nil}
+
+  /// Makes every suspend a sleep. A wake gives the VM this time to live.
+  package var autoResume: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_storage._autoResume ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_uniqueStorage()._autoResume = newValue}
+  }
+  /// Returns true if `autoResume` has been explicitly set.
+  package var hasAutoResume: Bool {_storage._autoResume != nil}
+  /// Clears the value of `autoResume`. Subsequent reads from it will return its default value.
+  package mutating func clearAutoResume() {_uniqueStorage()._autoResume = nil}
+
   package var startAtBoot: Bool {
     get {_storage._startAtBoot}
     set {_uniqueStorage()._startAtBoot = newValue}
@@ -4182,6 +4228,16 @@ package nonisolated struct Covey_V1_UpdateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `idleStop`. Subsequent reads from it will return its default value.
   package mutating func clearIdleStop() {_uniqueStorage()._idleStop = nil}
 
+  /// The idle time after which the VM sleeps. 0 is never; unset leaves it unchanged.
+  package var idle: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_storage._idle ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_uniqueStorage()._idle = newValue}
+  }
+  /// Returns true if `idle` has been explicitly set.
+  package var hasIdle: Bool {_storage._idle != nil}
+  /// Clears the value of `idle`. Subsequent reads from it will return its default value.
+  package mutating func clearIdle() {_uniqueStorage()._idle = nil}
+
   package var startAtBoot: Bool {
     get {_storage._startAtBoot ?? false}
     set {_uniqueStorage()._startAtBoot = newValue}
@@ -5445,7 +5501,7 @@ nonisolated extension Covey_V1_VirtualMachine: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineSpec"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{2}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0\u{2}c\u{1}nested\0\u{4}\u{14}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}unclaimed_ports\0\u{3}unclaimed_volumes\0\u{4}\u{5}on_expiry\0\u{2}\u{a}backups\0\u{4}\u{a}driver_selection\0\u{4}\u{a}pending_ttl\0\u{4}\u{a}next_kernel\0\u{1}service\0\u{4}_\u{2}deletion_reason\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{2}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0\u{2}c\u{1}nested\0\u{4}\u{14}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}unclaimed_ports\0\u{3}unclaimed_volumes\0\u{4}\u{5}on_expiry\0\u{2}\u{a}backups\0\u{4}\u{a}driver_selection\0\u{4}\u{a}pending_ttl\0\u{4}\u{a}next_kernel\0\u{1}service\0\u{4}\u{9}idle_milliseconds\0\u{1}sleeps\0\u{3}auto_resume_milliseconds\0\u{4}T\u{2}deletion_reason\0")
 
   fileprivate class _StorageClass {
     var _wanted: Covey_V1_WantedState = .unspecified
@@ -5482,6 +5538,9 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
     var _health: Covey_V1_HealthCheck? = nil
     var _expiresAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
     var _idleStopMilliseconds: Int64? = nil
+    var _idleMilliseconds: Int64? = nil
+    var _sleeps: Bool = false
+    var _autoResumeMilliseconds: Int64? = nil
     var _startAtBoot: Bool = false
     var _onHostShutdown: Covey_V1_HostShutdownAction = .unspecified
     var _hold: Covey_V1_HostHold? = nil
@@ -5558,6 +5617,9 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       _health = source._health
       _expiresAt = source._expiresAt
       _idleStopMilliseconds = source._idleStopMilliseconds
+      _idleMilliseconds = source._idleMilliseconds
+      _sleeps = source._sleeps
+      _autoResumeMilliseconds = source._autoResumeMilliseconds
       _startAtBoot = source._startAtBoot
       _onHostShutdown = source._onHostShutdown
       _hold = source._hold
@@ -5673,6 +5735,9 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         case 570: try { try decoder.decodeSingularMessageField(value: &_storage._pendingTtl) }()
         case 580: try { try decoder.decodeSingularMessageField(value: &_storage._nextKernel) }()
         case 581: try { try decoder.decodeSingularMessageField(value: &_storage._service) }()
+        case 590: try { try decoder.decodeSingularInt64Field(value: &_storage._idleMilliseconds) }()
+        case 591: try { try decoder.decodeSingularBoolField(value: &_storage._sleeps) }()
+        case 592: try { try decoder.decodeSingularInt64Field(value: &_storage._autoResumeMilliseconds) }()
         case 740: try { try decoder.decodeSingularStringField(value: &_storage._deletionReason) }()
         default: break
         }
@@ -5881,6 +5946,15 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       try { if let v = _storage._service {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 581)
       } }()
+      try { if let v = _storage._idleMilliseconds {
+        try visitor.visitSingularInt64Field(value: v, fieldNumber: 590)
+      } }()
+      if _storage._sleeps != false {
+        try visitor.visitSingularBoolField(value: _storage._sleeps, fieldNumber: 591)
+      }
+      try { if let v = _storage._autoResumeMilliseconds {
+        try visitor.visitSingularInt64Field(value: v, fieldNumber: 592)
+      } }()
       try { if let v = _storage._deletionReason {
         try visitor.visitSingularStringField(value: v, fieldNumber: 740)
       } }()
@@ -5927,6 +6001,9 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._health != rhs_storage._health {return false}
         if _storage._expiresAt != rhs_storage._expiresAt {return false}
         if _storage._idleStopMilliseconds != rhs_storage._idleStopMilliseconds {return false}
+        if _storage._idleMilliseconds != rhs_storage._idleMilliseconds {return false}
+        if _storage._sleeps != rhs_storage._sleeps {return false}
+        if _storage._autoResumeMilliseconds != rhs_storage._autoResumeMilliseconds {return false}
         if _storage._startAtBoot != rhs_storage._startAtBoot {return false}
         if _storage._onHostShutdown != rhs_storage._onHostShutdown {return false}
         if _storage._hold != rhs_storage._hold {return false}
@@ -7257,7 +7334,7 @@ nonisolated extension Covey_V1_VirtualMachineMutation: SwiftProtobuf.Message, Sw
 
 nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{3}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0\u{2}d\u{1}cold\0\u{2}\u{a}nested\0\u{2}\u{a}command\0\u{1}pull\0\u{3}create_volumes\0\u{3}import_kernel\0\u{4}\u{7}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}publish_all\0\u{4}\u{6}on_expiry\0\u{4}\u{1e}ttl_from_start\0\u{4}\u{a}awaits_attach\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{3}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0\u{2}d\u{1}cold\0\u{2}\u{a}nested\0\u{2}\u{a}command\0\u{1}pull\0\u{3}create_volumes\0\u{3}import_kernel\0\u{4}\u{7}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}publish_all\0\u{4}\u{6}on_expiry\0\u{4}\u{1e}ttl_from_start\0\u{4}\u{a}awaits_attach\0\u{2}\u{a}idle\0\u{4}\u{2}auto_resume\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -7297,6 +7374,8 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
     var _health: Covey_V1_HealthCheck? = nil
     var _ttl: SwiftProtobuf.Google_Protobuf_Duration? = nil
     var _idleStop: SwiftProtobuf.Google_Protobuf_Duration? = nil
+    var _idle: SwiftProtobuf.Google_Protobuf_Duration? = nil
+    var _autoResume: SwiftProtobuf.Google_Protobuf_Duration? = nil
     var _startAtBoot: Bool = false
     var _onHostShutdown: Covey_V1_HostShutdownAction = .unspecified
     var _runtime: Covey_V1_RuntimeOptions? = nil
@@ -7363,6 +7442,8 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       _health = source._health
       _ttl = source._ttl
       _idleStop = source._idleStop
+      _idle = source._idle
+      _autoResume = source._autoResume
       _startAtBoot = source._startAtBoot
       _onHostShutdown = source._onHostShutdown
       _runtime = source._runtime
@@ -7456,6 +7537,8 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         case 540: try { try decoder.decodeSingularEnumField(value: &_storage._onExpiry) }()
         case 570: try { try decoder.decodeSingularBoolField(value: &_storage._ttlFromStart) }()
         case 580: try { try decoder.decodeSingularBoolField(value: &_storage._awaitsAttach) }()
+        case 590: try { try decoder.decodeSingularMessageField(value: &_storage._idle) }()
+        case 592: try { try decoder.decodeSingularMessageField(value: &_storage._autoResume) }()
         default: break
         }
       }
@@ -7636,6 +7719,12 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       if _storage._awaitsAttach != false {
         try visitor.visitSingularBoolField(value: _storage._awaitsAttach, fieldNumber: 580)
       }
+      try { if let v = _storage._idle {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 590)
+      } }()
+      try { if let v = _storage._autoResume {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 592)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -7682,6 +7771,8 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         if _storage._health != rhs_storage._health {return false}
         if _storage._ttl != rhs_storage._ttl {return false}
         if _storage._idleStop != rhs_storage._idleStop {return false}
+        if _storage._idle != rhs_storage._idle {return false}
+        if _storage._autoResume != rhs_storage._autoResume {return false}
         if _storage._startAtBoot != rhs_storage._startAtBoot {return false}
         if _storage._onHostShutdown != rhs_storage._onHostShutdown {return false}
         if _storage._runtime != rhs_storage._runtime {return false}
@@ -9480,7 +9571,7 @@ nonisolated extension Covey_V1_LogsResponse.Stream: SwiftProtobuf._ProtoNameProv
 
 nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".UpdateVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}egress\0\u{1}publish\0\u{1}unpublish\0\u{3}network_limit\0\u{3}disk_limit\0\u{1}networks\0\u{3}dry_run\0\u{4}8cluster_ports\0\u{3}removed_cluster_ports\0\u{2}!cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}attach\0\u{1}detach\0\u{1}restart\0\u{1}labels\0\u{3}removed_labels\0\u{1}description\0\u{1}environment\0\u{3}removed_environment\0\u{3}stop_timeout\0\u{1}protected\0\u{3}expected_revision\0\u{2}\u{7}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{4}\u{10}on_partition\0\u{1}replicate\0\u{3}max_replica_age\0\u{4}N\u{6}on_expiry\0\u{2}\u{14}driver\0\u{2}\u{a}secrets\0\u{2}\u{a}kernel\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}egress\0\u{1}publish\0\u{1}unpublish\0\u{3}network_limit\0\u{3}disk_limit\0\u{1}networks\0\u{3}dry_run\0\u{4}8cluster_ports\0\u{3}removed_cluster_ports\0\u{2}!cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}attach\0\u{1}detach\0\u{1}restart\0\u{1}labels\0\u{3}removed_labels\0\u{1}description\0\u{1}environment\0\u{3}removed_environment\0\u{3}stop_timeout\0\u{1}protected\0\u{3}expected_revision\0\u{2}\u{7}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{4}\u{10}on_partition\0\u{1}replicate\0\u{3}max_replica_age\0\u{4}N\u{6}on_expiry\0\u{2}\u{14}driver\0\u{2}\u{a}secrets\0\u{2}\u{a}kernel\0\u{2}\u{a}idle\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -9512,6 +9603,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
     var _health: Covey_V1_HealthChange? = nil
     var _ttl: SwiftProtobuf.Google_Protobuf_Duration? = nil
     var _idleStop: SwiftProtobuf.Google_Protobuf_Duration? = nil
+    var _idle: SwiftProtobuf.Google_Protobuf_Duration? = nil
     var _startAtBoot: Bool? = nil
     var _onHostShutdown: Covey_V1_HostShutdownAction = .unspecified
     var _onPartition: Covey_V1_PartitionPolicy = .unspecified
@@ -9560,6 +9652,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
       _health = source._health
       _ttl = source._ttl
       _idleStop = source._idleStop
+      _idle = source._idle
       _startAtBoot = source._startAtBoot
       _onHostShutdown = source._onHostShutdown
       _onPartition = source._onPartition
@@ -9625,6 +9718,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
         case 560: try { try decoder.decodeSingularEnumField(value: &_storage._driver) }()
         case 570: try { try decoder.decodeSingularMessageField(value: &_storage._secrets) }()
         case 580: try { try decoder.decodeSingularStringField(value: &_storage._kernel) }()
+        case 590: try { try decoder.decodeSingularMessageField(value: &_storage._idle) }()
         default: break
         }
       }
@@ -9751,6 +9845,9 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
       try { if let v = _storage._kernel {
         try visitor.visitSingularStringField(value: v, fieldNumber: 580)
       } }()
+      try { if let v = _storage._idle {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 590)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -9789,6 +9886,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
         if _storage._health != rhs_storage._health {return false}
         if _storage._ttl != rhs_storage._ttl {return false}
         if _storage._idleStop != rhs_storage._idleStop {return false}
+        if _storage._idle != rhs_storage._idle {return false}
         if _storage._startAtBoot != rhs_storage._startAtBoot {return false}
         if _storage._onHostShutdown != rhs_storage._onHostShutdown {return false}
         if _storage._onPartition != rhs_storage._onPartition {return false}

@@ -20,6 +20,39 @@ package struct StackClient: ServiceClient {
         }
     }
 
+    /// Returns when the copy runs. Cancelling it removes the copy.
+    package func fork(_ name: String, _ wanted: StackForkOptions) async throws -> StackForkReport {
+        var request = Covey_V1_ForkStackRequest(wanted)
+        request.tenant = tenant
+        request.requestID = CoveyClient.requestID()
+        request.name = name
+        return try await client.once { [request] in StackForkReport(try await rpc.fork(request, options: streamOptions))
+        }
+    }
+
+    /// Nil leaves a setting as it is, and a TTL of zero removes it.
+    package func update(_ name: String, idle: IdleChange?, ttl: Duration?) async throws -> StackSummary {
+        let request = Covey_V1_UpdateStackRequest.with {
+            $0.tenant = tenant
+            $0.requestID = CoveyClient.requestID()
+            $0.name = name
+            if let idle { $0.idle = Google_Protobuf_Duration(idle) }
+            if let ttl { $0.ttl = Google_Protobuf_Duration(milliseconds: ttl.wholeMilliseconds) }
+        }
+        return try await client.repeatable { try StackSummary(try await rpc.update(request, options: options)) }
+    }
+
+    /// Returns when the stack is gone.
+    package func delete(_ name: String, volumes: Bool) async throws {
+        let request = Covey_V1_DeleteStackRequest.with {
+            $0.tenant = tenant
+            $0.requestID = CoveyClient.requestID()
+            $0.name = name
+            $0.volumes = volumes
+        }
+        _ = try await client.once { try await rpc.delete(request, options: streamOptions) }
+    }
+
     package func declare(_ name: String, _ declaration: StackDeclaration) async throws {
         let request = Covey_V1_DeclareStackRequest.with {
             $0.tenant = tenant

@@ -60,7 +60,7 @@ extension Caller {
     func check(cancelling operation: Operation, in tenant: Tenant) throws(CoveyError) {
         let permission: Permission =
             switch operation.spec.kind {
-            case .createMachine, .cloneMachine, .forkMachine, .deleteMachine: .init(.vm, .delete)
+            case .createMachine, .cloneMachine, .forkMachine, .forkStack, .deleteMachine: .init(.vm, .delete)
             case .startMachine, .stopMachine, .killMachine, .restartMachine, .pauseMachine, .resumeMachine,
                 .suspendMachine, .migrateMachine:
                 .init(.vm, .change)

@@ -155,6 +155,12 @@ extension Covey_V1_ReplicateSnapshotRequest: NamedMessage {}
 extension Covey_V1_ListStacksRequest: TenantMessage {}
 extension Covey_V1_DeclareStackRequest: MutationMessage {}
 extension Covey_V1_DeclareStackRequest: NamedMessage {}
+extension Covey_V1_ForkStackRequest: MutationMessage {}
+extension Covey_V1_ForkStackRequest: NamedMessage {}
+extension Covey_V1_UpdateStackRequest: MutationMessage {}
+extension Covey_V1_UpdateStackRequest: NamedMessage {}
+extension Covey_V1_DeleteStackRequest: MutationMessage {}
+extension Covey_V1_DeleteStackRequest: NamedMessage {}
 extension Covey_V1_PackRequest: TenantMessage {}
 extension Covey_V1_PackRequest: NamedMessage {}
 extension Covey_V1_SubmitTaskRequest: MutationMessage {}

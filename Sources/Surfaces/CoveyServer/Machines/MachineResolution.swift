@@ -30,6 +30,7 @@ struct MachineResolution: Sendable {
         if spec.onExpiry != nil || spec.runtime?.noCommand == true || spec.runtime?.isolated == true {
             try await context.repositories.nodes.require(.sandboxes)
         }
+        if spec.idle != nil { try await context.repositories.nodes.require(.sleep) }
         if spec.driverSelection != nil { try await context.repositories.nodes.require(.driverChoice) }
         try await context.grantSecrets(
             of: spec, in: tenant, mustExist: requiresSecrets && !request.noStart, dryRun: dryRun)
@@ -68,6 +69,7 @@ struct MachineResolution: Sendable {
         spec.volumes = try await volumes(spec.volumes, tenant: tenant)
         spec.shares = shares
         try await settleSharing(of: &spec, tenant: tenant)
+        try await context.stackRecord(of: request.labels, in: tenant)?.confine(&spec)
         spec.imageID = image?.metadata.id
         spec.kernelID = kernel?.metadata.id
         return spec

@@ -17,6 +17,7 @@ extension VirtualMachineService {
         // Before the call is forwarded, since an older node would ignore these fields.
         if !change.life.availability.isEmpty { try await context.repositories.nodes.require(.failoverOptions) }
         if change.life.onExpiry != nil { try await context.repositories.nodes.require(.sandboxes) }
+        if change.life.idle != nil { try await context.repositories.nodes.require(.sleep) }
         if change.driver != nil { try await context.repositories.nodes.require(.driverChoice) }
         if change.kernel != nil { try await context.repositories.nodes.require(.services) }
         if !change.clusterPorts.isEmpty { try await context.repositories.nodes.require(.clusterPorts) }
@@ -59,6 +60,7 @@ extension VirtualMachineService {
             let planned = plan(machine, wanted)
             if planned.refusal != nil { return mutation(wanted, planned) }
         }
+        let stack = try await context.stackRecord(of: machine.metadata.labels, in: tenant)
         let changed = try await context.repositories.machines.change(
             machine.metadata.id, expected: request.hasExpectedRevision ? Revision(request.expectedRevision) : nil,
             requestID: context.requestID(request.requestID), parameters: asked, dryRun: request.dryRun
@@ -73,6 +75,8 @@ extension VirtualMachineService {
             try wish.apply(to: &current, image: image, volumes: Volumes.limit, kernel: kernel)
             try validation.check(labels: current.metadata.labels)
             try validation.check(environment: current.spec.environment)
+            if wish.life.idle != nil { try current.checkIdle() } else { try current.spec.checkIdle() }
+            try stack?.confine(&current.spec)
             if let drivers { try validation.check(newDriverOf: current.spec, facts: drivers) }
             if let refusal = plan(old, current).refusal { throw refusal }
         }

@@ -23,6 +23,7 @@ extension VirtualMachineService {
                     Permission(.volume, verb), in: Tenant(named: request.tenant), for: "copying the VM's volumes")
             }
         }
+        _ = try await context.awake(source)
         // Whether it can be forked is checked where that is asked for; a repeat comes when it may not be so any more.
         let asked = try await context.repositories.machines.fork(
             source.metadata.id, names, drivers: try await context.forkingDrivers(source), ttl: ttl,

@@ -7,7 +7,7 @@ extension VirtualMachineService {
     package func pause(
         request: Covey_V1_PauseVirtualMachineRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachineMutation {
-        let machine = try await machine(request.tenant, request.name)
+        let machine = try await context.awake(machine(request.tenant, request.name))
         // One that is on its way, such as back from a crash, would be paused at some instruction of its boot.
         if machine.spec.wanted != .paused && machine.status.phase != .running {
             throw refusal(machine, "only a running VM can be paused")
@@ -23,6 +23,7 @@ extension VirtualMachineService {
         let machine = try await machine(request.tenant, request.name)
         if machine.spec.suspends || machine.status.suspended != nil {
             return try await change(request.tenant, request.name, request.requestID, .startMachine) { spec in
+                spec.wake(at: context.repositories.now())
                 spec.wantStart(cold: false)
             }
         }

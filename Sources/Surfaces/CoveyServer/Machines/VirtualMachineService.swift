@@ -113,6 +113,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         return try await change(
             request.tenant, request.name, request.requestID, .startMachine, parameters: request.cold ? "cold" : ""
         ) { spec in
+            spec.wake(at: context.repositories.now())
             spec.wantStart(cold: request.cold)
             if let ttl { spec.restartTTL(ttl, action: action, at: context.repositories.now()) }
         }
@@ -124,6 +125,8 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         let limit = request.hasTimeout ? try request.timeout.milliseconds("timeout") : nil
         if let limit { try context.validation.check(stopTimeout: limit) }
         if request.pauseTtl { try Caller.acting.checkExpiryChange(in: Tenant(named: request.tenant)) }
+        // Otherwise it would stay suspended, and its processes would never learn of the stop.
+        _ = try await context.awake(machine(request.tenant, request.name))
         let force = request.force
         let kind = force ? OperationKind.killMachine : .stopMachine
         return try await change(
@@ -141,6 +144,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         request: Covey_V1_KillVirtualMachineRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachineMutation {
         guard request.hasSignal else {
+            _ = try await context.awake(machine(request.tenant, request.name))
             let mode = request.powerOff ? StopMode.powerOff : .kill
             return try await change(
                 request.tenant, request.name, request.requestID, .killMachine,
@@ -163,7 +167,8 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
     package func restart(
         request: Covey_V1_RestartVirtualMachineRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachineMutation {
-        try await change(request.tenant, request.name, request.requestID, .restartMachine) { spec in
+        _ = try await context.awake(machine(request.tenant, request.name))
+        return try await change(request.tenant, request.name, request.requestID, .restartMachine) { spec in
             spec.wanted = .running
             spec.forceStop = false
             spec.hold = nil
@@ -177,10 +182,11 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         request: Covey_V1_DeleteVirtualMachineRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachineMutation {
         let machine = try await machine(request.tenant, request.name)
-        if !request.force && !machine.spec.isProtected && !machine.status.phase.isAtRest && !machine.spec.deleting {
+        let isInUse = !machine.status.phase.isAtRest || machine.spec.sleeps
+        if !request.force && !machine.spec.isProtected && isInUse && !machine.spec.deleting {
             let name = machine.metadata.name
             throw CoveyError(
-                .conflict, "vm \(name) is \(machine.status.phase.rawValue)",
+                .conflict, "vm \(name) is \(machine.spec.sleeps ? "asleep" : machine.status.phase.rawValue)",
                 remedy: "stop it first (covey vm stop \(name)), or force the removal (covey vm rm -f \(name))",
                 resource: ResourceReference("vm", name))
         }

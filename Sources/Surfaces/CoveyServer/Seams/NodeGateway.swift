@@ -147,6 +147,9 @@ package enum SpoolPart: String, Hashable, Sendable, CaseIterable {
 /// All calls throw ``CoveyError``, with ``ErrorCode/unavailable`` where the node cannot be reached. A call that is
 /// cancelled (its caller left, or the daemon stops) returns soon; a program that it ran goes on or ends as said there.
 package protocol NodeGateway: Sendable {
+    /// Why the copy of a stack's VM has to boot, as far as only its node knows; nil if it need not.
+    func obstacleToStackFork(on node: NodeID, _ machine: VirtualMachine) async throws -> String?
+
     /// Runs a program in a guest and relays it until it has ended; waits until the guest's agent is there.
     ///
     /// `output` gets ``ExecOutput/started(_:)`` first and ``ExecOutput/exited(_:)`` last, and is awaited, so that a slow

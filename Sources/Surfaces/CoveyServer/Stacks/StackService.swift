@@ -11,10 +11,15 @@ struct StackService: Covey_V1_Stacks.SimpleServiceProtocol, APIService {
         [
             RPC("List", .tenant((.vm, .read), (.service, .read), (.volume, .read)), .get("stacks")),
             RPC("Declare", .tenant((.vm, .change), (.vm, .use)), .post("stacks/{name}/declare")),
+            RPC(
+                "Fork", .tenant((.vm, .create), (.vm, .change), (.vm, .use), (.network, .create)),
+                .post("stacks/{name}/fork")),
+            RPC("Update", .tenant((.vm, .change)), .patch("stacks/{name}")),
+            RPC("Delete", .tenant((.vm, .delete)), .delete("stacks/{name}")),
         ], models: [ModelForm(Covey_V1_Stack.self, StackSummary.init)])
 
     let context: ServiceContext
-    private var stacks: Stacks { context.repositories.stacks }
+    var stacks: Stacks { context.repositories.stacks }
 
     func list(request: Covey_V1_ListStacksRequest, context call: ServerContext) async throws
         -> Covey_V1_ListStacksResponse
@@ -36,7 +41,9 @@ struct StackService: Covey_V1_Stacks.SimpleServiceProtocol, APIService {
         try Names.checkLabel(request.name, kind: "stack")
         try declaration.check()
         try await repositories.nodes.require(.stackBackups)
-        if try await stacks.record(tenant, request.name)?.spec.declaration == declaration { return .init() }
+        let record = try await stacks.record(tenant, request.name)
+        if record?.spec.declaration == declaration { return .init() }
+        try record?.requireSettled()
         // A declared resource is copied by the stack's schedule.
         let workloads =
             try await repositories.machines.list(tenant).items
@@ -54,11 +61,17 @@ struct StackService: Covey_V1_Stacks.SimpleServiceProtocol, APIService {
 }
 
 extension ServiceContext {
-    /// A tenant's stacks that have a member, a schedule or an unfinished restore.
+    /// A tenant's stacks that have a member, a schedule, a TTL or something unfinished.
     func stacks(in tenant: Tenant) async throws -> [StackSummary] {
         try await repositories.stacks.survey(tenant)
-            .filter { !$0.members.isEmpty || $0.record?.spec.backups != nil || $0.record?.spec.restore != nil }
+            .filter { !$0.members.isEmpty || $0.record?.isNeeded == true }
             .map { StackSummary($0.members, $0.record, tenant: "\(tenant)", at: repositories.now()) }
+    }
+
+    /// The record of the stack that labels name; nil if there is none.
+    func stackRecord(of labels: [String: String], in tenant: Tenant) async throws -> StackRecord? {
+        guard let name = labels.stackName, (try? Names.check(name, kind: "stack")) != nil else { return nil }
+        return try await repositories.stacks.record(tenant, name)
     }
 
     /// A stack by its name in a request, for a call that copies its disks.

@@ -93,6 +93,7 @@ struct TaskSubmission {
         try snapshot.requireNoVolumes(for: "a task")
         var machine = try await repositories.content(of: snapshot)
         (machine.restart, machine.idleStopMilliseconds, machine.placement) = (.never, nil, wish.placement)
+        machine.idleMilliseconds = nil
         machine.placement?.nodeID = snapshot.status.node
         var claim = PoolClaim()
         claim.secrets.added = wish.runtimeOptions.secrets

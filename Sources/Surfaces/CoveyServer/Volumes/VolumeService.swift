@@ -134,6 +134,9 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
         try context.validation.check(path: request.path, of: volume)
         let mount = VolumeMount(
             volume: volume.metadata.name, path: MachineValidation.plain(request.path), readOnly: request.readOnly)
+        var trial = machine.spec
+        trial.volumes = [VolumeMount(volume: mount.volume, volumeID: volume.metadata.id, path: mount.path)]
+        try await context.stackRecord(of: machine.metadata.labels, in: Tenant(named: request.tenant))?.confine(&trial)
         return answer(
             try await context.repositories.volumes.attach(volume.metadata.id, to: machine.metadata.id, as: mount))
     }

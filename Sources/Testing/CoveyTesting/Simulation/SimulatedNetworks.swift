@@ -3,7 +3,7 @@ package import CoveyNetwork
 package import Synchronization
 
 /// The networks of a simulated host: what was asked for last, and taps that have a name and nothing else.
-package final class SimulatedNetworks: NetworkHost, NameService {
+package final class SimulatedNetworks: NetworkHost, NameService, TrafficWatch {
     /// What the host has.
     package struct State: Sendable {
         /// What was applied last.
@@ -24,13 +24,45 @@ package final class SimulatedNetworks: NetworkHost, NameService {
         package var holders: [PortHolder] = []
         /// What went through the interfaces.
         package var figures: [InterfaceKey: InterfaceFigures] = [:]
+        /// Who has sent traffic to the watched VMs.
+        package var senders: [MachineID: Set<TrafficSender>] = [:]
     }
 
     /// What the host has.
     package let state = Mutex(State())
 
+    private let requests = Mutex<AsyncStream<WakeRequest>.Continuation?>(nil)
+
     /// A host with no networks yet.
     package init() {}
+
+    /// Each daemon gets a new stream.
+    package var wakeRequests: AsyncStream<WakeRequest> {
+        AsyncStream { continuation in requests.withLock { $0 = continuation } }
+    }
+
+    package func takeSenders() async throws -> [MachineID: Set<TrafficSender>] {
+        state.withLock { own in
+            defer { own.senders = [:] }
+            return own.senders
+        }
+    }
+
+    /// Opens a TCP connection to a VM. Returns whether the host has an interface or a stand-in for it.
+    @discardableResult
+    package func connect(to machine: MachineID, from sender: TrafficSender = .routed) -> Bool {
+        state.withLock { own in
+            if own.applied.sleepers.contains(where: { $0.key.machine == machine }) {
+                requests.withLock { _ = $0?.yield(WakeRequest(machine: machine, sender: sender)) }
+                return true
+            }
+            guard let interface = own.applied.interfaces.first(where: { $0.key.machine == machine }) else {
+                return false
+            }
+            if interface.isWatched { own.senders[machine, default: []].insert(sender) }
+            return true
+        }
+    }
 
     package func facts() async -> NetworkHostFacts { NetworkHostFacts(available: true) }
 

@@ -2,7 +2,7 @@ extension MachineField {
     /// Starting, stopping, expiry and health checks.
     static let lifecycle: [MachineField] = [
         restart, stopSignal, stopTimeout, ready, health, healthPeriod, healthTimeout, healthStartPeriod, healthFailures,
-        healthSuccesses, healthAction, ttl, onExpiry, idleStop, startAtBoot, onHostShutdown, noStart, cold, after,
+        healthSuccesses, healthAction, ttl, onExpiry, idle, idleStop, startAtBoot, onHostShutdown, noStart, cold, after,
     ]
 
     package static let restart = MachineField(
@@ -97,13 +97,21 @@ extension MachineField {
         about: "Action when the TTL ends: delete (default), suspend or stop.",
         read: { $0.spec.onExpiry }, create: { $0.onExpiry = $1 }, update: { $0.life.onExpiry = $1.new })
 
+    package static let idle = MachineField(
+        "idle", flag: "idle", Codecs.duration.orNone, example: "10m",
+        about: "Suspend the VM after it has been idle this long, such as 10m, or none. A connection wakes it.",
+        standard: .text("none"),
+        read: { $0.spec.idle },
+        create: { $0.idle = $1 },
+        update: { $0.life.idle = $1.new.map { IdleChange.after($0) } ?? .never })
+
     package static let idleStop = MachineField(
         "idleStop", flag: "idle-stop", Codecs.duration.orNone, example: "30m",
         about: "Stop the VM after it has been idle this long, such as 30m, or none.",
         standard: .text("none"),
         read: { $0.spec.idleStop },
         create: { $0.idleStop = $1 },
-        update: { $0.life.idleStop = $1.new.map { IdleStopChange.after($0) } ?? .never })
+        update: { $0.life.idleStop = $1.new.map { IdleChange.after($0) } ?? .never })
 
     package static let startAtBoot = MachineField(
         "startAtBoot", flag: "start-at-boot", Codecs.flag, example: "true",

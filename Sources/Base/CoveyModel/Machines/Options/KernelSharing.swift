@@ -9,6 +9,8 @@ package struct KernelSharing: Hashable, Codable, Sendable {
     package var ipc: MachineID?
     /// The VM whose PID namespace it joins.
     package var pid: MachineID?
+    /// The copy of a stack that it belongs to, which the daemon sets. It shares a kernel only within that.
+    package var scope: String?
 
     /// With namespaces of its own.
     package init() {}
@@ -24,6 +26,7 @@ extension MachineSpec {
     /// Whether two VMs of one tenant may run in one kernel.
     package func mayShareKernel(with other: MachineSpec) -> Bool {
         kernelSharing != nil && kernelSharing?.owner == other.kernelSharing?.owner
+            && kernelSharing?.scope == other.kernelSharing?.scope
     }
 }
 

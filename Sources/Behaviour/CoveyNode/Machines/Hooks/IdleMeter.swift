@@ -18,6 +18,10 @@ struct IdleMeter: Hashable, Sendable {
         var bytes: UInt64
         /// Visits that go on, and that ever began.
         var visits: MachineVisits.Count
+        /// The time that health probes have taken, which is deducted from ``cpu``.
+        var probing = Duration.zero
+        /// Whether it has had traffic since the last sample, however little.
+        var wasContacted = false
     }
 
     private var last: Sample?
@@ -55,12 +59,12 @@ struct IdleMeter: Hashable, Sendable {
     mutating func hasten(at now: Duration) { dueAt = min(dueAt, now) }
 
     private static func isUsed(from old: Sample, to new: Sample) -> Bool {
-        if new.visits.open > 0 || new.visits.begun != old.visits.begun { return true }
+        if new.visits.open > 0 || new.visits.begun != old.visits.begun || new.wasContacted { return true }
         let seconds = (new.at - old.at) / .seconds(1)
         guard seconds > 0 else { return false }
         // Counters that went back are another's.
         guard new.cpu >= old.cpu, new.bytes >= old.bytes else { return true }
-        return (new.cpu - old.cpu) / .seconds(1) / seconds >= cpuShare
+        return (new.cpu - old.cpu - (new.probing - old.probing)) / .seconds(1) / seconds >= cpuShare
             || Double(new.bytes - old.bytes) / seconds >= traffic
     }
 }

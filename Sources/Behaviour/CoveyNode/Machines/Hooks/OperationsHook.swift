@@ -60,7 +60,7 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
             try await vm.store.updateStatus { if $0.migrated?.id != request.id { $0.migrated = outcome } }
         case .resumeMachine, .stopMachine, .killMachine, .deleteMachine, .buildImage, .deleteImage, .importKernel,
             .deleteKernel,
-            .createVolume, .resizeVolume, .deleteVolume, .deleteSnapshot, .backUpMachine, .backUpStack:
+            .createVolume, .resizeVolume, .deleteVolume, .deleteSnapshot, .backUpMachine, .backUpStack, .forkStack:
             break
         }
     }
@@ -204,7 +204,7 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
         case .migrateMachine: return migrationVerdict(machine)
         case .deleteMachine: return nil
         case .buildImage, .deleteImage, .importKernel, .deleteKernel, .createVolume, .resizeVolume, .deleteVolume,
-            .deleteSnapshot, .backUpMachine, .backUpStack:
+            .deleteSnapshot, .backUpMachine, .backUpStack, .forkStack:
             return Verdict(
                 state: .failed,
                 error: CoveyError(.internalError, "operation \(operation.spec.kind) does not apply to a VM"))
@@ -300,7 +300,7 @@ extension Operation {
             return [OperationStage(name: "queue", state: isQueued ? .running : .done)]
         case .stopMachine, .killMachine, .deleteMachine, .pauseMachine,
             .resumeMachine, .suspendMachine, .buildImage, .deleteImage, .importKernel, .deleteKernel, .createVolume,
-            .resizeVolume, .deleteVolume, .deleteSnapshot, .backUpMachine, .backUpStack:
+            .resizeVolume, .deleteVolume, .deleteSnapshot, .backUpMachine, .backUpStack, .forkStack:
             return nil
         }
     }

@@ -25,12 +25,13 @@ final class CaptureJob: MachineJob {
     private let fork: ForkJob
     private let preflight: ForkPreflight
     private let volumes: ForkVolumes
+    private let joints: JointCaptures
     /// Set once a rollback has begun: the guest may have run since, so a redelivered success is void.
     private var failure: CoveyError?
 
     init(
         _ vm: MachineContext, saved: SavedMemory, templates: Templates, files: SnapshotFiles, layers: DiskLayers,
-        rollback: SaveRollback, fork: ForkJob, volumes: ForkVolumes, preflight: ForkPreflight
+        rollback: SaveRollback, fork: ForkJob, volumes: ForkVolumes, joints: JointCaptures, preflight: ForkPreflight
     ) {
         self.vm = vm
         self.saved = saved
@@ -40,6 +41,7 @@ final class CaptureJob: MachineJob {
         self.rollback = rollback
         self.fork = fork
         self.volumes = volumes
+        self.joints = joints
         self.preflight = preflight
     }
 
@@ -51,7 +53,9 @@ final class CaptureJob: MachineJob {
         let session = isPaused ? nil : run.servingSession
         guard isPaused || session != nil else { return try await waitForAgent(run, request) }
         let (vmm, record): (any TemplateVMM, RunRecord)
+        let joint: JointCapture?
         do {
+            joint = try joints.capture(for: request)
             (vmm, record) = try await preflight.check(machine, run, session, request)
         } catch let error where !error.stopsWorker {
             try await rollback.failFork(request, CoveyError.wrapping(error))
@@ -70,6 +74,8 @@ final class CaptureJob: MachineJob {
             let pausedAt = Mutex(vm.clock.now())
             let devices = try await vm.pool.run { try directory.begin() }
             let quiesce = { @Sendable in
+                joint?.note(.ready, of: vm.id)
+                try await joint?.waitForStack(at: .ready)
                 pausedAt.withLock { $0 = vm.clock.now() }
                 // The freeze takes at most two seconds, but a starved guest begins it late.
                 try await session?.freeze(within: .seconds(20))
@@ -103,7 +109,10 @@ final class CaptureJob: MachineJob {
                 record.ownsMemory = true
             } else {
                 memory = try await vmm.becomeTemplate(devices: devices, within: limit, calm: quiesce).memory
+                joint?.note(.paused, of: vm.id)
                 try await volumes.copy(record.spec.volumes, of: machine, for: request)
+                try await joint?.copyVolumes(vm.id)
+                try await joint?.waitForStack(at: .paused)
             }
             if let memory { try await templates.keep(memory, as: request.template) }
             try vm.faults.reach("fork.written")

@@ -17,6 +17,8 @@ struct ForkCopies: Sendable {
     /// The number of copies that start at the same time.
     private static let mostAtOnce = 4
     private static let shortest = Duration.milliseconds(5)
+    /// The copy of a stack's member may have to wait for others to be copied and to boot.
+    private static let stackLimit = Duration.seconds(7200)
 
     /// Marks all VMs that start from a template for deletion.
     func delete(from template: TemplateID) async throws {
@@ -33,6 +35,7 @@ struct ForkCopies: Sendable {
 
     /// Creates the copies that do not exist yet. Errors: the store's; a copy's failure is part of the outcome.
     func create(_ source: VirtualMachine, _ request: ForkRequest) async throws -> ForkOutcome {
+        if let copy = request.stackCopy { return try await wait(for: copy, request.template) }
         if request.names.isEmpty { return ForkOutcome(template: request.template) }
         var known: [String: VirtualMachine] = [:]
         for machine in try await machines.list()
@@ -78,6 +81,21 @@ struct ForkCopies: Sendable {
                         ? "one copy failed to start: \(first.message)"
                         : "\(errors.count) copies failed to start; first error: \(first.message)", remedy: first.remedy)
             })
+    }
+
+    /// Waits until a stack's copy has taken what it needs of the template. If the stack's fork ends first, its copy is
+    /// deleted.
+    private func wait(for id: MachineID, _ template: TemplateID) async throws -> ForkOutcome {
+        let deadline = vm.clock.uptime() + Self.stackLimit
+        var pause = Self.shortest
+        while vm.clock.uptime() < deadline, let copy = try await ifFound({ try await machines.get(id) }),
+            !copy.spec.deleting
+        {
+            if !copy.beginsAsCopy { return ForkOutcome(template: template, copies: [id]) }
+            try await vm.clock.sleep(pause)
+            pause = min(pause * 2, .milliseconds(100))
+        }
+        return ForkOutcome(template: template, error: JointCaptures.failure)
     }
 
     /// Each copy has its own deadline: that of its creation.

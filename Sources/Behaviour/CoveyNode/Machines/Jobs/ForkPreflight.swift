@@ -10,19 +10,43 @@ struct ForkPreflight {
     private static let dirtyDivisor: Int64 = 8
     private static let vmmOverhead = ByteCount.mebibytes(48)
 
-    let vm: MachineContext
-    let saved: SavedMemory
-    let drivers: Drivers
-    let layers: DiskLayers
-    let memoryLeft: @Sendable () throws -> ByteCount?
-    let checkHost: @Sendable (StartNeeds) throws -> Void
+    private let vm: MachineContext
+    private let saved: SavedMemory
+    private let drivers: Drivers
+    private let layers: DiskLayers
+    private let memoryLeft: @Sendable () throws -> ByteCount?
+    private let checkHost: @Sendable (StartNeeds) throws -> Void
+
+    init(vm: MachineContext, saved: SavedMemory, _ services: NodeServices) {
+        self.vm = vm
+        self.saved = saved
+        drivers = services.drivers
+        layers = services.layers
+        memoryLeft = services.host.memoryLeft
+        checkHost = services.host.preflight
+    }
 
     /// - Parameter session: Nil for a paused VM.
     func check(
         _ machine: VirtualMachine, _ run: ActiveRun, _ session: (any GuestSession)?, _ request: ForkRequest
     ) async throws -> (any TemplateVMM, RunRecord) {
+        var source = machine
+        if request.stackCopy != nil { source.spec.forksVolumes = true }
+        try source.checkForkable(drivers: [run.vmm.handle.driver], isSnapshot: request.isSnapshot)
+        let checked = try await checkVMM(machine, run, session)
+        try await layers.checkDepth(machine, vm.store)
+        try await checkMemory(for: request.stackCopy == nil ? request.names.count : 1, of: machine)
+        // The VM is down until its next run has started, so that start must not fail on a host check.
+        let needs = StartNeeds(folder: vm.layout.machines, files: [], hasInterfaces: !machine.spec.networks.isEmpty)
+        try await vm.pool.run { try checkHost(needs) }
+        return checked
+    }
+
+    /// Errors: ``ErrorCode/unsupported`` if the memory of this run can never be forked.
+    func checkVMM(_ machine: VirtualMachine, _ run: ActiveRun, _ session: (any GuestSession)?) async throws -> (
+        any TemplateVMM, RunRecord
+    ) {
         let handle = run.vmm.handle
-        try machine.checkForkable(drivers: [handle.driver], isSnapshot: request.isSnapshot)
         let (vmm, record) = try await saved.checkSavable(machine, run)
         guard let vmm = vmm as? any TemplateVMM, layers.disks != nil else {
             throw CoveyError(
@@ -38,11 +62,6 @@ struct ForkPreflight {
             throw CoveyError(
                 .unsupported, "vm \(machine.metadata.name) cannot be forked: \(obstacle)", remedy: "restart the VM")
         }
-        try await layers.checkDepth(machine, vm.store)
-        try await checkMemory(for: request.names.count, of: machine)
-        // The VM is down until its next run has started, so that start must not fail on a host check.
-        let needs = StartNeeds(folder: vm.layout.machines, files: [], hasInterfaces: !machine.spec.networks.isEmpty)
-        try await vm.pool.run { try checkHost(needs) }
         return (vmm, record)
     }
 

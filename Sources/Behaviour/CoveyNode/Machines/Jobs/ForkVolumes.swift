@@ -16,7 +16,7 @@ struct ForkVolumes: Sendable {
 
     /// Copies the volumes of a paused VM whose VMM has flushed its disks.
     func copy(_ mounts: [VolumeMount], of source: VirtualMachine, for request: ForkRequest) async throws {
-        guard source.spec.forksVolumes else { return }
+        guard source.spec.forksVolumes, request.stackCopy == nil else { return }
         // The guest has run since an interrupted capture made its copies.
         try await vm.store.discardVolumes(of: request.template)
         try await withWorkDeadline(Self.limit, "copying the VM's volumes") {
@@ -83,10 +83,11 @@ extension MachineWriter {
 }
 
 extension RunRecord {
-    /// Puts a copy's volumes in the places of the source's writable ones.
+    /// Puts a copy's volumes in the places of the source's writable ones, or of all if it was forked with its stack.
     mutating func replaceVolumes(withThoseOf copy: VirtualMachine) throws(CoveyError) {
-        for (index, mount) in spec.volumes.enumerated() where !mount.readOnly {
-            guard let own = copy.spec.volumes.first(where: { $0.path == mount.path && $0.anonymous }),
+        let hasAll = copy.spec.origin?.peers != nil
+        for (index, mount) in spec.volumes.enumerated() where hasAll || !mount.readOnly {
+            guard let own = copy.spec.volumes.first(where: { $0.path == mount.path && (hasAll || $0.anonymous) }),
                 let new = own.volumeID, let old = mount.volumeID
             else {
                 throw CoveyError(

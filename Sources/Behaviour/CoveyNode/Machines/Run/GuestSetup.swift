@@ -112,6 +112,7 @@ struct GuestSetup {
         var copy = GuestCopy(identity: identity, hostname: machine.hostname, network: network)
         copy.run = machine.status.runGeneration
         copy.isItself = machine.isItsOwnOrigin
+        copy.peers = machine.spec.origin?.peers ?? []
         return copy
     }
 

@@ -1,6 +1,6 @@
-// The list of stacks and Compose projects, with their backups.
+// The list of stacks and Compose projects, with their copies and backups.
 
-import { WAIT, list, path, post, tenantOf } from "../lib/api.js";
+import { WAIT, list, path, post, remove, tenantOf } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { duration, parseDuration } from "../lib/format.js";
 import { poll } from "../lib/live.js";
@@ -15,7 +15,30 @@ const store = { name: "store", label: "Store", placeholder: "that of the schedul
 
 const schedule = (stack, body) => post(path`stacks/${stack.name}/backup-schedule`, body, tenantOf(stack));
 
+const period = { parse: parseDuration, isHalf: true };
+
 const actions = [
+  {
+    label: "Fork",
+    needs: ["vm:create", "vm:change", "vm:use", "network:create"],
+    run: (stack) => ask({
+      title: `Fork ${stack.name}`,
+      text: "The copy has its own volumes, networks and loopback ports. The original is paused for a moment.",
+      fields: [
+        { name: "newName", label: "Name of the copy", required: true },
+        { name: "ttl", label: "Remove it after", placeholder: "never, or such as 2d", ...period },
+        { name: "idle", label: "Sleep when idle for", placeholder: "never, or such as 10m", ...period },
+        { name: "egress", label: "Egress policy", placeholder: "closed", isAdvanced: true },
+      ],
+      submit: "Fork",
+      busyText: "The stack is being copied and started.",
+      async run(values) {
+        const copy = await post(path`stacks/${stack.name}/fork`, values, tenantOf(stack));
+        const ports = copy.members.flatMap((member) => member.ports ?? []);
+        toast([`Forked stack ${stack.name} as ${copy.name}`, ...ports].join(", "));
+      },
+    }),
+  },
   {
     label: "Back up",
     needs: ["backup:create", "vm:use"],
@@ -58,6 +81,20 @@ const actions = [
       run: () => schedule(stack, {}),
     }),
   },
+  {
+    label: "Remove",
+    style: "danger",
+    needs: ["vm:delete"],
+    run: (stack) => ask({
+      title: `Remove ${stack.name}?`,
+      text: "Its VMs, services and networks are deleted. Its backups stay.",
+      fields: [{ name: "volumes", label: "Also delete its volumes", type: "checkbox" }],
+      submit: "Remove",
+      isDestructive: true,
+      busyText: "The stack is being removed.",
+      run: ({ volumes }) => remove(path`stacks/${stack.name}`, tenantOf(stack, { volumes })),
+    }),
+  },
 ];
 
 function members(stack) {
@@ -66,6 +103,13 @@ function members(stack) {
     ...stack.services.map((name) => h("div", `service ${name}`)),
   ];
 }
+
+function kind(stack) {
+  if (!stack.original) return stack.kind;
+  return [`copy of ${stack.original}`, stack.expiresAt && h("div", "expires ", time(stack.expiresAt))];
+}
+
+const running = (stack) => (stack.sleeping ? `${stack.running} (${stack.sleeping} asleep)` : stack.running);
 
 function backups({ backups: plan, warning }) {
   return [
@@ -89,15 +133,15 @@ export const stacksView = {
   needs: ["vm:read", "service:read", "volume:read"],
   render: (signal) => listPage(signal, {
     title: "Stacks",
-    summary: "Stacks, Compose projects, and services that are part of neither. Each is backed up as a whole.",
+    summary: "Stacks, Compose projects, and services that are part of neither. Each is forked and backed up as a whole.",
     noun: ["stack"],
     isPerTenant: true,
     sources: [poll(signal, () => loadStacks(signal))],
     columns: () => [
       columns.name,
-      { title: "Kind", class: "wide", cell: (stack) => stack.kind, sort: (stack) => stack.kind },
+      { title: "Kind", class: "wide", cell: kind, sort: (stack) => stack.kind },
       { title: "Members", class: "text", cell: members },
-      { title: "Running VMs", cell: (stack) => stack.running, sort: (stack) => stack.running },
+      { title: "Running VMs", cell: running, sort: (stack) => stack.running },
       { title: "Volumes", class: "wide", cell: (stack) => chips(stack.volumes) },
       { title: "Backups", class: "text", cell: backups },
       { title: "Last backup", class: "wide", cell: ({ backup }) => backup?.takenAt && time(backup.takenAt) },

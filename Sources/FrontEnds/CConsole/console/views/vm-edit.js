@@ -27,6 +27,7 @@ function fields(vm) {
   const period = { parse: (text) => (text === "never" ? "0s" : parseDuration(text)), ...half };
   const policies = [...new Set(["never", "on-failure", "always", spec.restart])];
   const idleStop = spec.idleStopMilliseconds && `${Math.ceil(spec.idleStopMilliseconds / 1000)}s`;
+  const idle = spec.idleMilliseconds && `${Math.ceil(spec.idleMilliseconds / 1000)}s`;
   const advanced = [
     // Values may be secrets, so the present ones are not shown.
     { name: "environment", label: "Set variables", ...lines },
@@ -38,6 +39,7 @@ function fields(vm) {
     },
     { name: "egress", label: "Egress policy", value: spec.egress, placeholder: "that of its networks" },
     { name: "ttl", label: "Time to live", placeholder: "unchanged, never, or such as 2h", ...period },
+    { name: "idle", label: "Sleep when idle for", value: idle, placeholder: "never", ...period },
     { name: "idleStop", label: "Stop when idle for", value: idleStop, placeholder: "never", ...period },
     { name: "startAtBoot", label: "Start it when its host boots", type: "checkbox", value: spec.startAtBoot },
     { name: "protected", label: "Protect it from deletion", type: "checkbox", value: spec.protected },
@@ -60,6 +62,7 @@ function updateRequest(vm, edited) {
   const conversions = {
     description: (description = "") => ({ description }),
     egress: (egress = "") => ({ egress }),
+    idle: (idle = "0s") => ({ idle }),
     idleStop: (idleStop = "0s") => ({ idleStop }),
     restart: (mode) => ({ restart: { mode } }),
     ports: (ports = []) => ({

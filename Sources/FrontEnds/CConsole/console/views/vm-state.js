@@ -74,6 +74,7 @@ export function vmReason(vm) {
       return "it is shutting down";
     case "stopped":
     case "failed":
+      if (spec.sleeps) return "it sleeps until a connection or a session wakes it";
       if (status.suspended) return "its memory is saved for the next start";
       if (status.lastEnd === "programExited") return `its command exited with code ${status.exitCode ?? 0}`;
       return ENDINGS[status.lastEnd] ?? "it has not been started yet";

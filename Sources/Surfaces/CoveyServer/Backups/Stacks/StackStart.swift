@@ -5,9 +5,6 @@ internal import GRPCCore
 
 /// Starts a restored stack in order, and then lets its schedule continue.
 struct StackStart: Sendable {
-    /// How long a VM that others wait for may take to pass its health check. They start even if it does not.
-    private static let healthLimit = Duration.seconds(300)
-
     let plan: StackRestorePlan
     let call: ServerContext
 
@@ -42,15 +39,7 @@ struct StackStart: Sendable {
         let machine = try await repositories.machines.get(tenant, name)
         try await context.finish(context.start(machine, call: call))
         guard plan.workloads.contains(where: { $0.starts && $0.after.contains(name) }) else { return }
-        do {
-            _ = try await withDeadline(Self.healthLimit, "waiting for the health check") { [context] in
-                try await context.wait(for: try await context.repositories.machines.get(machine.metadata.id)) {
-                    $0.isHealthy || $0.status.phase.holdsNothing
-                }
-            }
-        } catch let error as CoveyError where error.code == .deadline {
-            // It may have been unhealthy before, too.
-        }
+        try await context.waitForHealth(of: machine.metadata.id)
     }
 
     private func scale(_ name: String, to count: Int) async throws {
@@ -71,6 +60,21 @@ struct StackStart: Sendable {
             guard service.status.phase == .stalled else { return nil }
             throw CoveyError(
                 .failure, service.status.message ?? "it makes no progress", remedy: "see covey service logs \(name)")
+        }
+    }
+}
+
+extension ServiceContext {
+    /// Gives a VM that others wait for five minutes to pass its health check. They start even if it does not.
+    func waitForHealth(of id: MachineID) async throws {
+        do {
+            _ = try await withDeadline(.seconds(300), "waiting for the health check") {
+                try await self.wait(for: try await self.repositories.machines.get(id)) {
+                    $0.isHealthy || $0.status.phase.holdsNothing
+                }
+            }
+        } catch let error as CoveyError where error.code == .deadline {
+            // It may have been unhealthy before, too.
         }
     }
 }

@@ -70,6 +70,7 @@ package struct MachineValidation: Sendable {
             throw CoveyError(.invalid, "command_exec must have 1 to 64 bytes", remedy: "use the exec's request id")
         }
         if let ttl = claim.ttl { try MachineLife.check(ttl, "--ttl") }
+        if let ttl = claim.autoResume { try MachineLife.check(ttl, "auto_resume") }
     }
 
     /// Validates every option of a spec.
@@ -110,6 +111,7 @@ package struct MachineValidation: Sendable {
         try check(labels: spec.placement?.nodeLabels ?? [:])
         try spec.health?.probe.check()
         if let idle = spec.idleStop { try MachineLife.check(idle, "--idle-stop") }
+        try spec.checkIdle()
         if spec.removeWhenStopped, spec.protected {
             throw CoveyError(
                 .invalid, "a VM cannot be both protected and removed when it stops", remedy: "omit --protect or --rm")

@@ -152,6 +152,7 @@ final class MachineOptions: ParsableArguments, @unchecked Sendable {
         @Option(.stopSignal) var stopSignal: String?
         @Option(.stopTimeout) var stopTimeout: GracePeriod?
         @Option(.ttl) var ttl: TimeOrNone?
+        @Option(.idle) var idle: TimeOrNone?
         @Option(.idleStop) var idleStop: TimeOrNone?
         @Flag(.startAtBoot) var startAtBoot = false
         @Flag(.claimAtStart) var claimAtStart = false
@@ -165,6 +166,7 @@ final class MachineOptions: ParsableArguments, @unchecked Sendable {
             request.runtimeOptions.stopSignal = stopSignal
             request.stopTimeout = stopTimeout?.duration
             request.ttl = ttl?.duration
+            request.idle = idle?.duration
             request.idleStop = idleStop?.duration
             request.startAtBoot = startAtBoot
             (request.claimsAtStart, request.forksVolumes) = (claimAtStart, forkVolumes)
@@ -225,6 +227,7 @@ final class MachineChangeOptions: ParsableArguments, @unchecked Sendable {
     @Option(.restart) var restart: RestartPolicy?
     @Option(.stopTimeout) var stopTimeout: GracePeriod?
     @Option(help: "Delete the VM this long from now, such as 2h, or none.") var ttl: TimeOrNone?
+    @Option(.idle) var idle: TimeOrNone?
     @Option(.idleStop) var idleStop: TimeOrNone?
     @Flag(.startAtBoot) var startAtBoot: Bool?
     @Option(.onExpiry) var onExpiry: ExpiryAction?
@@ -259,6 +262,7 @@ final class MachineChangeOptions: ParsableArguments, @unchecked Sendable {
         change.stopTimeout = stopTimeout?.duration
         change.life.health = health.change()
         if let ttl { change.life.expiry = ttl.duration.map { .after($0) } ?? .never }
+        if let idle { change.life.idle = idle.duration.map { .after($0) } ?? .never }
         if let idleStop { change.life.idleStop = idleStop.duration.map { .after($0) } ?? .never }
         change.life.startAtBoot = startAtBoot
         change.life.availability = availability.change

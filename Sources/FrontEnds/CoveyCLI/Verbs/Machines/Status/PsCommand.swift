@@ -15,7 +15,7 @@ struct PsCommand: ClientVerb {
 
     func perform(with client: CoveyClient) async throws {
         let machines = try await client.machines.list()
-        let shown = machines.filter { all || !$0.status.phase.isDown }
+        let shown = machines.filter { all || !$0.status.phase.isDown || $0.spec.sleeps }
         try global.printed.list(shown, try await MachineColumns.columns(for: shown, of: client)) {
             $0.metadata.name
         }
@@ -86,6 +86,7 @@ enum MachineColumns {
                 // A user's stop is no end of the program's own.
                 let ended = machine.status.lastEnd == .stopped ? nil : machine.status.exitCode
                 let code = ended.map { " (\($0))" } ?? ""
+                if machine.status.phase == .stopped && machine.spec.sleeps { return "asleep" }
                 if machine.status.phase == .stopped && machine.status.suspended != nil { return "suspended" }
                 return machine.status.phase.rawValue + (machine.status.phase == .stopped ? code : machine.health)
             },

@@ -1,0 +1,138 @@
+/// What the copy of a stack knows about its fork.
+package struct StackFork: Hashable, Codable, Sendable {
+    /// The stack that it was forked from.
+    package var original: String
+    package var requestID: String
+    /// Set until the copy is whole. The daemon that makes it keeps moving this; once it passes, the copy is removed.
+    package var deadline: Timestamp?
+    /// When the copy is removed with its volumes; nil is never.
+    package var expiresAt: Timestamp?
+    /// What its originals have, and it must never get.
+    package var boundary = StackBoundary()
+
+    package init(of original: String, requestID: String) {
+        self.original = original
+        self.requestID = requestID
+    }
+}
+
+/// The ways to a stack's data and clients.
+package struct StackBoundary: Hashable, Codable, Sendable {
+    package var networks: Set<NetworkID> = []
+    package var volumes: Set<VolumeID> = []
+    /// The host directories that it writes to.
+    package var directories: Set<String> = []
+    package var clusterPorts: Set<UInt16> = []
+
+    package init() {}
+
+    package mutating func add(_ members: StackMembers) {
+        networks.formUnion(members.networks.map(\.metadata.id))
+        volumes.formUnion(members.volumes.map(\.metadata.id))
+        directories.formUnion(members.specs.flatMap(\.shares).filter(\.holdsData).map(\.hostPath))
+        clusterPorts.formUnion(members.specs.flatMap(\.clusterPorts).map(\.hostPort))
+    }
+
+    /// What of a spec crosses it, for people; nil if nothing does.
+    package func crossing(by spec: MachineSpec) -> String? {
+        if let joined = spec.networks.first(where: { $0.networkID.map(networks.contains) == true }) {
+            return "the original's network \(joined.network)"
+        }
+        if let mount = spec.declaredVolumes.first(where: { $0.volumeID.map(volumes.contains) == true }) {
+            return "the original's volume \(mount.volume)"
+        }
+        for share in spec.shares where share.holdsData {
+            guard let directory = directories.sorted().first(where: share.overlaps) else { continue }
+            return "write access to the original's directory \(directory)"
+        }
+        if let port = spec.clusterPorts.first(where: { clusterPorts.contains($0.hostPort) }) {
+            return "the original's cluster port \(port.hostPort)"
+        }
+        if spec.runtime?.dockerSocket != nil { return "the Docker socket" }
+        return spec.runtime?.reachesHost == true ? "access to the host" : nil
+    }
+}
+
+extension SharedFolder {
+    /// Whether a VM keeps data in it.
+    package var holdsData: Bool { !readOnly && !isHostSetting }
+
+    /// Whether it is, contains or is inside a host directory.
+    fileprivate func overlaps(_ directory: String) -> Bool {
+        let own = hostPath.split(separator: "/")
+        let other = directory.split(separator: "/")
+        return own.starts(with: other) || other.starts(with: own)
+    }
+}
+
+/// The request to remove a stack.
+package struct StackRemoval: Hashable, Codable, Sendable {
+    /// The name of its VMs' ``DeletionReason``.
+    package var reason: String
+    /// The volumes that go with it.
+    package var volumes: Set<VolumeID> = []
+
+    package init(because reason: DeletionReason) { self.reason = reason.rawValue }
+}
+
+/// What one node copies for the fork of a stack. The records of the copies exist.
+package struct StackForkShare: Hashable, Codable, Sendable {
+    package struct Machine: Hashable, Codable, Sendable {
+        package var original: MachineID
+        package var copy: MachineID
+        /// The template that its memory becomes; nil if the copy boots.
+        package var template: TemplateID?
+
+        package init(original: MachineID, copy: MachineID, template: TemplateID?) {
+            self.original = original
+            self.copy = copy
+            self.template = template
+        }
+    }
+
+    package struct Disk: Hashable, Codable, Sendable {
+        package var original: VolumeID
+        package var copy: VolumeID
+
+        package init(original: VolumeID, copy: VolumeID) {
+            self.original = original
+            self.copy = copy
+        }
+    }
+
+    package var machines: [Machine] = []
+    package var volumes: [Disk] = []
+    /// The operations of all nodes.
+    package var peers: [OperationID] = []
+    /// See ``MachineOrigin/peers``.
+    package var addresses: [IPAddress] = []
+
+    package init() {}
+}
+
+extension StackRecord {
+    /// Completes "stack shop …" while its fork or its removal is under way.
+    package var unfinished: String? {
+        spec.removal != nil ? "is being removed" : spec.fork?.deadline != nil ? "is still being forked" : nil
+    }
+
+    /// Errors: ``ErrorCode/conflict`` while its fork or its removal is under way.
+    package func requireSettled() throws(CoveyError) {
+        guard let unfinished else { return }
+        throw CoveyError(
+            .conflict, "stack \(metadata.name) \(unfinished)", remedy: "try again when that has finished",
+            resource: ResourceReference("stack", metadata.name), retryable: true)
+    }
+
+    /// Keeps a new or changed VM of a copy from its original. Errors: ``ErrorCode/denied``, ``ErrorCode/conflict``.
+    package func confine(_ machine: inout MachineSpec) throws(CoveyError) {
+        try requireSettled()
+        guard let fork = spec.fork else { return }
+        if let crossing = fork.boundary.crossing(by: machine) {
+            throw CoveyError(
+                .denied, "stack \(metadata.name) is a copy of \(fork.original), so its VMs cannot have \(crossing)",
+                remedy: "give the copy one of its own, or omit it", resource: ResourceReference("stack", metadata.name))
+        }
+        machine.runtime?.kernelSharing?.scope = metadata.name
+    }
+}

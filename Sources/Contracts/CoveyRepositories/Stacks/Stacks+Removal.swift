@@ -1,0 +1,152 @@
+package import CoveyModel
+
+/// What is removed with a stack. Unlike ``StackMembers``, it has nothing that the stack only uses.
+package struct StackBelongings: Sendable {
+    /// Without the replicas of its services.
+    package var machines: [VirtualMachine]
+    package var services: [ReplicatedService]
+    package var volumes: [Volume]
+    package var networks: [Network]
+
+    package var isEmpty: Bool { machines.isEmpty && services.isEmpty && volumes.isEmpty && networks.isEmpty }
+}
+
+/// The removal of a stack is stored in its record, and the leader carries it out.
+extension Stacks {
+    package func belongings(of name: String, in tenant: Tenant) async throws -> StackBelongings {
+        let declaration = try await record(tenant, name)?.spec.declaration ?? StackDeclaration()
+        func belongs<Subject>(_ metadata: Metadata<Subject>, isDeclared: Bool) -> Bool {
+            metadata.labels.stackName.map { $0 == name } ?? isDeclared
+        }
+        let machines = try await Machines(core).list(tenant).items.filter {
+            $0.spec.service == nil && belongs($0.metadata, isDeclared: declaration.workloads[$0.metadata.name] != nil)
+        }
+        let services = try await Services(core: core).list(tenant).items.filter {
+            belongs($0.metadata, isDeclared: declaration.workloads[$0.metadata.name] != nil || $0.metadata.name == name)
+        }
+        let anonymous = machines.flatMap(\.spec.declaredVolumes).filter(\.anonymous).map(\.volume)
+        let own = Set(declaration.volumes + anonymous + services.flatMap(\.status.volumes))
+        let volumes = try await Volumes(core).list(tenant).items.filter {
+            belongs($0.metadata, isDeclared: own.contains($0.metadata.name))
+        }
+        let networks = try await Networks(core).list(tenant).items.filter { belongs($0.metadata, isDeclared: false) }
+        return StackBelongings(machines: machines, services: services, volumes: volumes, networks: networks)
+    }
+
+    /// Returns false, and changes nothing, if the record no longer satisfies `condition`.
+    ///
+    /// - Throws: ``ErrorCode/conflict`` if a VM is protected.
+    @discardableResult
+    package func requestRemoval(
+        of name: String, in tenant: Tenant, because reason: DeletionReason, volumes: Bool,
+        if condition: (StackRecord) -> Bool = { _ in true }
+    ) async throws -> Bool {
+        let belongings = try await belongings(of: name, in: tenant)
+        if reason != .failedCreation, let kept = belongings.machines.first(where: \.spec.isProtected)?.metadata.name {
+            throw CoveyError(
+                .conflict, "vm \(kept) of stack \(name) is protected against deletion",
+                remedy: "remove the protection first: covey vm protect --off \(kept)",
+                resource: ResourceReference("vm", kept))
+        }
+        guard try await record(tenant, name).map(condition) ?? (reason == .requested) else { return false }
+        var isRequested = false
+        try await change(tenant, name) { record in
+            isRequested = condition(record)
+            guard isRequested else { return }
+            var removal = record.spec.removal ?? StackRemoval(because: reason)
+            if volumes { removal.volumes.formUnion(belongings.volumes.map(\.metadata.id)) }
+            record.spec.removal = removal
+        }
+        return isRequested
+    }
+
+    /// Takes the next step of a removal. Returns whether the stack and its record are gone.
+    ///
+    /// - Parameter local: The caller's node, which is present even if the store has no heartbeats.
+    package func advanceRemoval(of record: StackRecord, from local: NodeID) async throws -> Bool {
+        guard let removal = record.spec.removal else { return false }
+        let tenant = try Tenant(record.metadata.tenant)
+        let isUnfinished = record.spec.fork?.deadline != nil
+        let isCopying = isUnfinished ? try await cancelShares(of: record, from: local) : false
+        let belongings = try await belongings(of: record.metadata.name, in: tenant)
+        let isGone = try await removeWorkloads(belongings, removal, kills: isUnfinished)
+        guard isGone, !isCopying else { return false }
+        // What an unfinished fork has made has no data of its own.
+        let partial = isUnfinished ? belongings.volumes.filter(\.spec.isForked).map(\.metadata.id) : []
+        guard try await removeVolumes(removal.volumes.union(partial), from: local) else { return false }
+        for network in belongings.networks {
+            _ = try await unlessInUse {
+                try await Networks(core).remove(
+                    tenant, network.metadata.name, requestID: "remove-\(network.metadata.id)")
+            }
+        }
+        return try await unlessInUse {
+            try await table.remove(record.metadata.id) { loaded, _ in
+                if loaded.record.spec.removal != removal { throw CoveyError(.conflict, "more is to be removed") }
+            }
+        }
+    }
+
+    /// Returns whether a node is still working on one.
+    private func cancelShares(of record: StackRecord, from local: NodeID) async throws -> Bool {
+        let present = try await Nodes(core: core).present().union([local])
+        let shares = try await Operations(core).list(Tenant(record.metadata.tenant)).items.filter {
+            $0.spec.kind == .forkStack && $0.spec.targetID == "\(record.metadata.id)" && !$0.status.state.isFinal
+        }
+        for share in shares where !share.spec.cancelRequested {
+            _ = try await unlessInUse { _ = try await Operations(core).requestCancel(share.metadata.id) }
+        }
+        return shares.contains { $0.spec.node.map(present.contains) == true }
+    }
+
+    /// Returns whether they are gone. A VM that has been protected since the request stays.
+    private func removeWorkloads(_ belongings: StackBelongings, _ removal: StackRemoval, kills: Bool) async throws
+        -> Bool
+    {
+        let reason = DeletionReason(rawValue: removal.reason) ?? .requested
+        let machines = belongings.machines.filter { !$0.spec.isProtected || reason == .failedCreation }
+        for machine in machines where !machine.spec.deleting {
+            _ = try await unlessInUse {
+                _ = try await Machines(core).updateSpec(machine.metadata.id, kind: .deleteMachine) { spec in
+                    guard spec.markDeleted(because: reason) else { return }
+                    spec.wanted = .stopped
+                    // Only data that stays needs a clean stop.
+                    let keepsData = !removal.volumes.isSuperset(of: spec.volumeIDs)
+                    if kills || !keepsData { spec.stopMode = max(spec.stopMode, .kill) }
+                }
+            }
+        }
+        for service in belongings.services where !service.spec.deleting {
+            _ = try await unlessInUse {
+                try await Services(core: core).change(
+                    service.metadata, "delete", requestID: "remove-\(service.metadata.id)"
+                ) { $0.spec.deleting = true }
+            }
+        }
+        return machines.isEmpty && belongings.services.isEmpty
+    }
+
+    /// Returns whether they are gone. One that another VM uses stays.
+    private func removeVolumes(_ ids: Set<VolumeID>, from local: NodeID) async throws -> Bool {
+        var isGone = true
+        for id in ids.sorted() {
+            guard let volume = try await ifFound({ try await Volumes(core).get(id) }) else { continue }
+            if volume.spec.deleting {
+                isGone = false
+            } else if try await unlessInUse({
+                _ = try await Volumes(core).requestRemoval(id, node: local, requestID: "remove-\(id)")
+            }) {
+                isGone = false
+            }
+        }
+        return isGone
+    }
+
+    /// Returns false if `body` meets a conflict, or finds nothing.
+    private func unlessInUse(_ body: () async throws -> Void) async throws -> Bool {
+        do { try await body() } catch let error as CoveyError where error.code == .conflict || error.code == .notFound {
+            return false
+        }
+        return true
+    }
+}

@@ -1,0 +1,226 @@
+import CoveyHistories
+import CoveyModel
+import CoveyNetwork
+import CoveyTesting
+import Glibc
+import Testing
+
+private let shop = """
+    stack: shop
+    networks:
+      back: { shared: true }
+    volumes:
+      data: { size: 16M }
+      spare: { size: 16M }
+    x-small: &small { image: img, memory: 128M, disk: 32M, networks: [back] }
+    machines:
+      db: { <<: *small, volumes: ["data:/data"], secretFiles: [/run/pw=pw], onPartition: stop, replicate: 1h }
+      app: { <<: *small, after: [db], clusterPorts: ["30000:80"], secrets: [KEY=mail], egress: open }
+      cache: { <<: *small, scratch: "16M:/scratch", after: [db] }
+      idle: { <<: *small, noStart: true }
+    services:
+      web: { <<: *small, replicas: 1, minReady: 0s, volumes: ["pages:/pages"], after: [app] }
+    """
+
+extension Scenario {
+    /// Creates the stack `shop` on several nodes, with a text on its disks.
+    fileprivate func createShop() async throws {
+        try await simulated.createSecret("pw")
+        try await simulated.createSecret("mail", hosts: [try #require(HostPattern("mail.example.com"))])
+        try await covey("volume create web-pages-1 --size 16M --node c")
+        try await covey("volume create data --size 16M --node b")
+        try await apply(shop)
+        try await writeAll("one")
+    }
+
+    fileprivate func writeAll(_ text: String, prefix: String = "") async throws {
+        for volume in ["data", "web-pages-1"] { try await write(text + volume, to: writer(of: prefix + volume)) }
+        for name in ["app", "cache"] { try await write(text + name, to: machine(prefix + name), root: true) }
+    }
+
+    fileprivate func expectAll(_ text: String, prefix: String = "") async throws {
+        for volume in ["data", "web-pages-1"] { #expect(try await read(writer(of: prefix + volume)) == text + volume) }
+        for name in ["app", "cache"] { #expect(try await read(machine(prefix + name), root: true) == text + name) }
+    }
+
+    /// The names of all VMs, volumes, networks and stacks.
+    fileprivate var inventory: [String] {
+        get async throws {
+            var lists: [String] = []
+            for kind in ["vm", "volume", "network", "stack"] { lists.append(try await covey("\(kind) ls -q")) }
+            return lists
+        }
+    }
+
+    @discardableResult
+    private func connect(to name: String, from sender: TrafficSender = .routed) async throws -> Bool {
+        let target = try await machine(name)
+        let node = try simulated.node(try await host(target.status.node))
+        return node.networks.connect(to: target.metadata.id, from: sender)
+    }
+
+    /// Lets time pass while something connects to a VM every ten seconds.
+    fileprivate func keepConnecting(to name: String, from sender: TrafficSender, seconds: Int) async throws {
+        for _ in 0..<seconds / 10 {
+            try await connect(to: name, from: sender)
+            try await fleet.pass(.seconds(10))
+        }
+    }
+
+    fileprivate func wake(_ names: [String], by name: String) async throws {
+        #expect(try await connect(to: name))
+        try await until("all run") { $0.machines.allSatisfy { !names.contains($0.metadata.name) || $0.isSteady } }
+    }
+
+    fileprivate func areAsleep(_ names: [String]) async throws -> Bool {
+        try await records.machines.filter { names.contains($0.metadata.name) }.allSatisfy {
+            $0.spec.sleeps && $0.status.phase == .stopped && $0.status.suspended != nil
+        }
+    }
+}
+
+extension HistoryTests {
+    @Test("the copy of a stack has its data and nothing that reaches outside, and ends with its TTL")
+    func stackFork() async throws {
+        try await Scenario.with(networks: true) { scenario in
+            try await scenario.createShop()
+            try await scenario.covey("backup schedule --stack shop --every 10h --keep 2")
+            let before = try await scenario.inventory
+            let plan = try await scenario.attempt("stack fork shop --as pr --dry-run")
+            #expect(plan.error.contains("vm pr-cache boots") && plan.error.contains("(mail)"), "\(plan)")
+            try await scenario.covey("quota set default --vms 9")
+            #expect(try await scenario.covey("stack fork shop --as pr", exits: 7).contains("quota"))
+            try await scenario.covey("quota set default --vms 20")
+            #expect(try await scenario.inventory == before)
+
+            try await scenario.covey("stack fork shop --as pr --ttl 5m")
+            try await scenario.expectAll("one", prefix: "pr-")
+            try await scenario.writeAll("two", prefix: "pr-")
+            try await scenario.expectAll("one")
+            let db = try await scenario.machine("pr-db")
+            let app = try await scenario.machine("pr-app")
+            #expect(db.spec.origin?.name == "db" && !db.spec.isHighlyAvailable && db.spec.secretNames == ["pw"])
+            #expect(app.spec.secretNames == [] && app.spec.egress == nil && app.spec.clusterPorts == [])
+            #expect(app.spec.ports.map(\.guestPort) == [80] && app.spec.networks.map(\.aliases) == [["app"]])
+            #expect(try await scenario.machine("pr-cache").spec.origin == nil)
+            #expect(try await scenario.machine("pr-idle").status.runGeneration == 0)
+            #expect(try await scenario.writer(of: "pr-web-pages-1").spec.networks[0].aliases.contains("web"))
+            let networks: [Network] = try await scenario.list("network ls")
+            let network = try #require(networks.first { $0.metadata.name == "pr-back" }).spec
+            #expect(network.isolated && network.egress == .closed)
+            let former = network.formerAddresses(of: .v4(try #require(db.spec.networks[0].address))).map(\.address)
+            #expect(try await former == [scenario.machine("db").spec.networks[0].address.map(IPAddress.v4)])
+
+            try await scenario.covey("stack fork shop --as pr", exits: 4)
+            try await scenario.covey("network set pr-back --shared", exits: 2)
+            for line in [
+                "vm set pr-idle --network back", "vm set pr-idle --cluster-port 30000:80",
+                "volume attach spare pr-idle:/spare", "vm create --label covey.stack=pr --network back img",
+            ] {
+                #expect(try await scenario.attempt(line).error.contains("a copy of shop"), "\(line)")
+            }
+
+            try await scenario.covey("vm protect pr-db")
+            try await scenario.covey("stack rm pr", exits: 4)
+            try await scenario.fleet.pass(.seconds(310))
+            try await scenario.expectAll("two", prefix: "pr-")
+            try await scenario.covey("vm protect --off pr-db")
+            try await scenario.until("the copy is gone") { _ in try await scenario.inventory == before }
+
+            try await scenario.covey("stack fork shop --as all --keep replicas --keep secrets --keep egress")
+            #expect(try await scenario.machine("all-db").spec.isHighlyAvailable)
+            #expect(try await scenario.machine("all-app").spec.secretNames == ["mail"])
+            try await scenario.covey("stack rm all")
+            #expect(try await scenario.covey("stack fork shop --as all", exits: 4).contains("has left volumes"))
+            #expect(try await scenario.volume("all-data").status.state == .ready)
+            try await scenario.covey("stack rm all --volumes")
+            try await scenario.covey("stack rm shop --volumes")
+            #expect(try await scenario.records.machines.isEmpty)
+            #expect(try await scenario.records.volumes.isEmpty)
+        }
+    }
+
+    @Test("a fork whose host loses its power at any point leaves a whole copy, or nothing")
+    func interruptedFork() async throws {
+        let step = getenv("COVEY_SOAK") == nil ? 330 : 23
+        try await Scenario.with(networks: true) { scenario in
+            try await scenario.createShop()
+            try await scenario.covey("vm set db --no-ha")
+            let before = try await scenario.inventory
+            var cuts = 0
+            for calls in stride(from: step, to: 20_000, by: step) {
+                let victim = ["a", "b", "c"][cuts % 3]
+                let (reply, wasCut) = try await scenario.attempt(
+                    "stack fork shop --as pr", cutting: victim, after: calls)
+                if wasCut { try await scenario.powerOn(victim) }
+                try await scenario.until("the fork has ended") { _ in
+                    let stacks: [StackSummary] = try await scenario.list("stack ls")
+                    return stacks.allSatisfy { $0.warning == nil }
+                }
+                if try await scenario.covey("stack ls -q").contains("pr") {
+                    try await scenario.expectAll("one", prefix: "pr-")
+                    try await scenario.covey("stack rm pr --volumes")
+                } else {
+                    #expect(reply.code != 0)
+                }
+                #expect(try await scenario.inventory == before, "after \(calls) calls")
+                try await scenario.expectAll("one")
+                guard wasCut else { break }
+                cuts += 1
+            }
+            #expect(cuts > 0)
+            for host in scenario.fleet.hosts {
+                #expect(try await scenario.fleet.covey(["doctor", "--leaks", "-q"], on: host).output == "")
+            }
+        }
+    }
+
+    @Test("a stack on several nodes sleeps and wakes together, but not for its own traffic or a backup")
+    func sleep() async throws {
+        let names = ["db", "app"]
+        let file = """
+            stack: shop
+            x-small: &small { image: img, memory: 128M, disk: 32M, idle: 1m }
+            machines:
+              db: { <<: *small }
+              app: { <<: *small }
+            """
+        try await Scenario.with(networks: true) { scenario in
+            try await scenario.apply(file)
+            if try await scenario.machine("db").status.node == scenario.machine("app").status.node {
+                try await scenario.covey("vm migrate db --mode suspend")
+            }
+            try await scenario.write("kept", to: scenario.machine("db"), root: true)
+            try await scenario.keepConnecting(to: "app", from: .routed, seconds: 100)
+            #expect(try await scenario.records.machines.allSatisfy(\.isSteady))
+
+            let member = TrafficSender.neighbour(try #require(try await scenario.machine("app").spec.networks[0].mac))
+            try await scenario.keepConnecting(to: "db", from: member, seconds: 100)
+            try await scenario.covey("backup create --stack shop")
+            #expect(try await scenario.areAsleep(names))
+            #expect(try await scenario.covey("ps").contains("asleep"))
+            try await scenario.covey("rm db", exits: 4)
+            try await scenario.wake(names, by: "app")
+
+            try await scenario.until("it sleeps again") { _ in try await scenario.areAsleep(names) }
+            let host = try await scenario.host(scenario.machine("db").status.node)
+            try await scenario.powerOff(host)
+            try await scenario.powerOn(host)
+            try await scenario.covey("node drain \(host)")
+            #expect(try await scenario.areAsleep(names))
+            try await scenario.wake(names, by: "db")
+            #expect(try await scenario.read(scenario.machine("db"), root: true) == "kept")
+
+            try await scenario.until("it sleeps again") { _ in try await scenario.areAsleep(names) }
+            try await scenario.covey("vm suspend app")
+            try await scenario.covey("vm stop db")
+            try await scenario.keepConnecting(to: "app", from: .routed, seconds: 10)
+            try await scenario.keepConnecting(to: "db", from: .routed, seconds: 10)
+            #expect(try await scenario.machine("app").isPaused)
+            #expect(try await !scenario.machine("db").isUp)
+            for refused in ["--idle-stop 1h", "--driver cloud-hypervisor"] {
+                #expect(try await scenario.attempt("vm set db \(refused)").code != 0)
+            }
+        }
+    }
+}
