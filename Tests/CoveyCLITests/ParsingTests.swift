@@ -32,6 +32,7 @@ import Testing
         ["backup", "store", "rm", "s"], ["backup", "create", "db"], ["backup", "schedule", "db", "--off"],
         ["backup", "ls"], ["backup", "inspect", "id"], ["backup", "verify", "id"], ["backup", "restore", "id"],
         ["backup", "rm", "id"], ["stack", "ls"],
+        ["stack", "fork", "a", "--as", "b"], ["stack", "set", "a", "--idle", "1m"], ["stack", "rm", "a"],
         ["tenant", "set", "ci", "--allow", "none"], ["login", "https://a"], ["context", "ls"], ["context", "use", "a"],
         ["context", "rm", "a"], ["auth", "whoami"], ["auth", "can-i", "create", "vm"], ["auth", "ca"],
         ["auth", "exchange"],

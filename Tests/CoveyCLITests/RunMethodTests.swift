@@ -24,7 +24,7 @@ import Testing
             ([.task], "stop-timeout cold description node node-label tolerate strategy spread colocate"),
             ([], "restart ready health health-period health-timeout health-start-period health-failures"),
             ([], "health-successes health-action idle-stop start-at-boot on-host-shutdown no-start protect"),
-            ([], "on-partition replicate max-replica-age claim-at-start fork-volumes on-expiry"),
+            ([], "on-partition replicate max-replica-age claim-at-start fork-volumes on-expiry idle"),
         ]
         return Dictionary(
             uniqueKeysWithValues: rows.flatMap { row in row.1.split(separator: " ").map { (String($0), row.0) } })

@@ -52,6 +52,26 @@ extension Scenario {
         }
     }
 
+    /// Forks `shop` while a host loses its power, and removes the copy if it is whole. Returns whether the cut came in time.
+    fileprivate func fork(cutting victim: String, after calls: Int) async throws -> Bool {
+        let before = try await inventory
+        let (reply, wasCut) = try await attempt("stack fork shop --as pr", cutting: victim, after: calls)
+        if wasCut { try await powerOn(victim) }
+        try await until("the fork has ended") { _ in
+            let stacks: [StackSummary] = try await self.list("stack ls")
+            return stacks.allSatisfy { $0.warning == nil }
+        }
+        if try await covey("stack ls -q").contains("pr") {
+            try await expectAll("one", prefix: "pr-")
+            try await covey("stack rm pr --volumes")
+        } else {
+            #expect(reply.code != 0)
+        }
+        #expect(try await inventory == before, "\(victim) after \(calls) calls")
+        try await expectAll("one")
+        return wasCut
+    }
+
     @discardableResult
     private func connect(to name: String, from sender: TrafficSender = .routed) async throws -> Bool {
         let target = try await machine(name)
@@ -142,33 +162,18 @@ extension HistoryTests {
 
     @Test("a fork whose host loses its power at any point leaves a whole copy, or nothing")
     func interruptedFork() async throws {
-        let step = getenv("COVEY_SOAK") == nil ? 330 : 23
+        let isSoak = getenv("COVEY_SOAK") != nil
         try await Scenario.with(networks: true) { scenario in
             try await scenario.createShop()
             try await scenario.covey("vm set db --no-ha")
-            let before = try await scenario.inventory
-            var cuts = 0
-            for calls in stride(from: step, to: 20_000, by: step) {
-                let victim = ["a", "b", "c"][cuts % 3]
-                let (reply, wasCut) = try await scenario.attempt(
-                    "stack fork shop --as pr", cutting: victim, after: calls)
-                if wasCut { try await scenario.powerOn(victim) }
-                try await scenario.until("the fork has ended") { _ in
-                    let stacks: [StackSummary] = try await scenario.list("stack ls")
-                    return stacks.allSatisfy { $0.warning == nil }
+            for victim in isSoak ? ["a", "b", "c"] : ["a"] {
+                var calls = isSoak ? 5 : 150
+                try #require(try await scenario.fork(cutting: victim, after: calls))
+                while isSoak {
+                    calls += 19
+                    guard try await scenario.fork(cutting: victim, after: calls) else { break }
                 }
-                if try await scenario.covey("stack ls -q").contains("pr") {
-                    try await scenario.expectAll("one", prefix: "pr-")
-                    try await scenario.covey("stack rm pr --volumes")
-                } else {
-                    #expect(reply.code != 0)
-                }
-                #expect(try await scenario.inventory == before, "after \(calls) calls")
-                try await scenario.expectAll("one")
-                guard wasCut else { break }
-                cuts += 1
             }
-            #expect(cuts > 0)
             for host in scenario.fleet.hosts {
                 #expect(try await scenario.fleet.covey(["doctor", "--leaks", "-q"], on: host).output == "")
             }

@@ -97,6 +97,22 @@ import Testing
         }
     }
 
+    @Test("the host's fingerprint changes only when its ruleset or a link of the daemon does")
+    func fingerprint() async throws {
+        try await Host.with { host in
+            try await host.carry([try host.makeNetwork(1)], [])
+            await host.network.settle()
+            var last = try #require(await host.network.fingerprint())
+            for change in ["nft flush ruleset", "ip link set $(ip -o link show type bridge | cut -d: -f2) down"] {
+                #expect(await host.network.fingerprint() == last)
+                _ = try await host.output("sh", ["-c", change])
+                let next = try #require(await host.network.fingerprint())
+                #expect(next != last, "\(change)")
+                last = next
+            }
+        }
+    }
+
     @Test("the former addresses of a stack's copy lead to its own VMs, and never leave its bridge")
     func formerAddresses() async throws {
         try await Host.with { host in

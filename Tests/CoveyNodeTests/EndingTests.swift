@@ -46,7 +46,8 @@ import Testing
         "VMRestartCommand": .stop, "ContainerRoutes": .forcedRemoval, "LifecycleRoutes": .stop,
         "Sandbox+Life": .stop, "ControlCall": .forcedRemoval, "Sandboxes": .forcedRemoval,
         "TemplateStart": .forcedRemoval, "ServiceActions": .stop,
-        "Successors": .gracefulRemoval, "Volumes+Swapping": .stop,
+        "Successors": .gracefulRemoval, "Volumes+Swapping": .stop, "Stacks+Removal": .gracefulRemoval,
+        "MachineSleep": .suspend,
         // The VM of a verification or of a failed restore is deleted with its volumes.
         "BackupRestore": .powerOff,
         // Copies of a snapshot or a fork.

@@ -31,6 +31,9 @@ struct SpecFieldTests {
         spec.powersOff = true
         spec.suspends = true
         spec.startsCold = true
+        spec.idleMilliseconds = 60_000
+        spec.autoResumeMilliseconds = 60_000
+        spec.sleeps = true
         spec.migration = MigrationRequest(machine.metadata.id, to: ConversionTests.ids.next(), mode: .cold)
         spec.task = TaskAssignment(task: ConversionTests.ids.next(), attempt: 1, program: Program(arguments: ["x"]))
         spec.service = ServiceMembership(id: ConversionTests.ids.next(), name: "db", slot: 1, version: 1)

@@ -84,7 +84,7 @@ LONG_SHARDS = {
     "simulation-stacks": r"\.HistoryTests/(planIsAction|interrupted|obstructed)",
     "software": r"\.Long(CloudInit|SSH)Tests/",
     "stack-compose": r"\.LongStackBackupTests/compose",
-    "stack-fork": r"\.LongStackForkTests/(stack|compose)",
+    "stack-fork": r"\.LongStackForkTests/(stack|compose)|\.ManualTests/stackFork",
     "stack-fork-faults": r"\.LongStackForkTests/(killed|cluster)",
     "stack-instant": r"\.LongStackBackupTests/instant",
     "stack-killed": r"\.LongStackBackupTests/killed",

@@ -407,6 +407,19 @@ extension HostCarrier {
         return figures
     }
 
+    /// See ``NetworkHost/fingerprint()``.
+    func fingerprint() throws -> Int {
+        var hasher = Hasher()
+        var socket = try NetlinkSocket(.netfilter)
+        hasher.combine(try socket.dump(FirewallUpdate.generation, "ruleset") { $0.attributes(after: 4).first?.value })
+        var links = try HostLinks(names, beforeStep: beforeStep)
+        for link in try links.links() where isOurs(link.name) {
+            hasher.combine([Int(link.index), Int(link.master ?? 0), link.mtu, link.isUp ? 1 : 0])
+        }
+        hasher.combine(try links.addresses())
+        return hasher.finalize()
+    }
+
     /// Who has ports.
     func holders(_ ports: [PublishedPort]) throws -> [PortHolder] {
         let owners = state.withLock { $0.owners }

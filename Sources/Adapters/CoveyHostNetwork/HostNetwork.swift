@@ -67,6 +67,8 @@ package actor HostNetwork: NetworkHost, ConnectionSource, TrafficWatch {
 
     package func figures() async throws -> [InterfaceKey: InterfaceFigures] { try await run { try $0.figures() } }
 
+    package func fingerprint() async -> Int? { try? await run { try $0.fingerprint() } }
+
     package func takeRecords() async -> [MachineID: [ConnectionRecord]] {
         // After a failure the kernel still has them.
         (try? await run { try $0.refusals.take(name: $0.flows.name) }) ?? [:]

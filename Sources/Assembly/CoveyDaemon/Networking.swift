@@ -91,6 +91,7 @@ private struct DaemonNetwork: NetworkHost, TrafficWatch {
     func holders(_ ports: [PublishedPort]) async throws -> [PortHolder] { try await base.holders(ports) }
     func uninstall() async throws { try await base.uninstall() }
     var wakeRequests: AsyncStream<WakeRequest> { base.wakeRequests }
+    func fingerprint() async -> Int? { await base.fingerprint() }
     func takeSenders() async throws -> [MachineID: Set<TrafficSender>] { try await base.takeSenders() }
 }
 

@@ -53,7 +53,7 @@ extension LocalGateway {
     package func write(on node: NodeID, _ machine: VirtualMachine, exec: String, _ input: ExecInput) async throws {
         try await check(node, machine)
         try await agent.checkAwake(machine.metadata.id)
-        try await agent.channel(machine.metadata.id, exec).send(input)
+        try await agent.whileAwake(machine) { try await agent.channel(machine.metadata.id, exec).send(input) }
     }
 
     package func attach(

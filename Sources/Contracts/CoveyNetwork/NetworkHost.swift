@@ -23,11 +23,18 @@ package protocol NetworkHost: Sendable {
     /// What went through the interfaces of the state.
     func figures() async throws -> [InterfaceKey: InterfaceFigures]
 
+    /// A cheap value that changes with the host's firewall, links and addresses; nil if there is none.
+    func fingerprint() async -> Int?
+
     /// Who listens on or holds the ports already; empty where all are free. For a clear error before a machine is made.
     func holders(_ ports: [PublishedPort]) async throws -> [PortHolder]
 
     /// Takes away all that this instance ever made, and puts settings back to what they were before.
     func uninstall() async throws
+}
+
+extension NetworkHost {
+    package func fingerprint() async -> Int? { nil }
 }
 
 /// What a host can do for networks.

@@ -28,6 +28,15 @@ struct ManualTests {
         }
     }
 
+    @Test("the tutorial of a stack's fork prints what it shows")
+    func stackFork() async throws {
+        try await LocalCluster.with { cluster in
+            try await prepare(cluster, images: ["nginx": "nginx", "postgres": "postgres:17"])
+            try await follow(
+                "docs/TUTORIAL-stack-fork.md", "# A private copy of an application", hosts: [Self.prompt(cluster.a)])
+        }
+    }
+
     /// Gives host a the kernel, and images of the fixture under new names.
     private func prepare(_ cluster: LocalCluster, images: [String: String]) async throws {
         try await cluster.a.succeed("kernel", "import", cluster.programs.kernelPackage)

@@ -5,7 +5,7 @@ Every command in the `sh` blocks under the heading must succeed. Each runs in a 
 command of the host that its prompt (`b$ `) names, or else of the first host.
 
 - A `text` block is the standard output of the `sh` block before it, and `# prints: TEXT` that of one command.
-- In both, `…` matches any text and the amount of white space is ignored. A word such as API_TOKEN or VM_ID matches
+- In both, `…` matches any text and the amount of white space is ignored. A word such as API_TOKEN, VM_ID or WEB_PORT matches
   one word, and stands for it in later commands.
 - `# leave with KEYS` runs the command on a terminal, and types the keys once it shows a prompt or a table.
 """
@@ -23,7 +23,7 @@ from pathlib import Path
 
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 COMMAND = re.compile(r".*<<'EOF'\n(?:.*\n)*?EOF$|(?:.*\\\n)*.+", re.MULTILINE)
-PLACEHOLDER = re.compile(r"\b[A-Z]+_(?:TOKEN|ID)\b")
+PLACEHOLDER = re.compile(r"\b[A-Z]+_(?:TOKEN|ID|PORT)\b")
 
 
 def blocks(page: Path, heading: str) -> list[tuple[str, str]]:

@@ -170,7 +170,8 @@ class Forks:
         self.assertEqual(covey(f"exec {app} -- psql -h {original} -U postgres -tAc 'select name from mark'"), "pr3")
         for link in json.loads(run("ip", "-4", "-j", "address", "show", "scope", "global")):
             for address in (entry["local"] for entry in link["addr_info"] if entry):
-                covey(f"exec {app} -- bash -c 'exec 3</dev/tcp/{address}/{PORT}'", code=1)
+                attempt = f"timeout 5 bash -c 'exec 3</dev/tcp/{address}/{PORT}' || echo failed"
+                self.assertEqual(covey(f"exec {app} -- sh -c", attempt), "failed")
         covey(f"network set {read(f'vm inspect {app}')['spec']['networks'][0]['network']} --shared", code=2)
 
     def check_clients(self, port):

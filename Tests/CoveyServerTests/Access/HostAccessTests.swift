@@ -46,6 +46,10 @@ struct HostAccessTests {
         ("VirtualMachines/Clone VirtualMachines/Fork", .uses(["name=job&newName=copy"])),
         ("VirtualMachines/Replace", .uses(["name=job&dryRun=true"])),
         ("Backups/CreateStack Backups/ScheduleStack", .uses(["name=shop"])),
+        ("Stacks/Fork", .uses(["name=shop&newName=copy&dryRun=true"])),
+        ("Stacks/Update", .uses(["name=shop&idle=0s"])),
+        // No controller runs here, so the removal of `shop` would not end.
+        ("Stacks/Delete", .manages("name=other")),
         ("Stacks/List Stacks/Declare Backups/RestoreStack Backups/RestoreVolumes", .unrelated),
         ("Images/Promote Snapshots/Create", .uses(["machine=job&name=copy"])),
         ("Backups/Create Backups/Schedule", .uses(["name=job"])),

@@ -23,6 +23,9 @@ extension FirewallUpdate {
         start(13, .dump, family, table, set)
     }
 
+    /// Asks for the number that each change of the host's ruleset raises.
+    static let generation = NetlinkMessage(type: subsystem << 8 | 16, flags: .acknowledge, header: [0, 0, 0, 0])
+
     /// The keys in one answer to ``listing(of:_:in:)``.
     static func keys(in answer: NetlinkAnswer) -> [ArraySlice<UInt8>]? {
         answer.attributes(after: 4).first { $0.type == 3 }?.nested.compactMap { element in

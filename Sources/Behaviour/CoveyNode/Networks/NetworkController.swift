@@ -356,17 +356,22 @@ actor NetworkController {
 
     private func lookRegularly() async throws {
         await sayOnNode()
+        var skips = RepairSkips()
         while true {
             do { try await node.clock.sleep(Self.interval) } catch {
                 await removeIdleBridges()
                 await Task { [connections] in await connections.collect() }.value
                 throw error
             }
+            let isAsleep =
+                local.carried.isEmpty && lastUse.isEmpty && problems.isEmpty && held?.sleepers.isEmpty == false
+            if isAsleep, skips.allows(await host.fingerprint()) { continue }
             lastUse = lastUse.filter { node.clock.uptime() - $0.value < Self.interval / 2 }
             // Also without VMs: the firewall keeps an idle host from routing.
             held = nil
             changes += 1
             await settleOrSay()
+            skips = RepairSkips(fingerprint: isAsleep ? await host.fingerprint() : nil)
             await sayOnNode()
             // The next round reads them again.
             if let figures = try? await figures() { await conditions.reportDenied(figures) }

@@ -75,8 +75,10 @@ extension NodeAgent {
                 records[info.id] = record
             }
         } catch let error as CoveyError where error.code == .conflict {
-            // It does not run; what its programs came to was recorded. In one that is paused they are there.
-            if machine.spec.wanted == .paused { records = try await recordedExecs(machine, open: true) }
+            // It does not run; what its programs came to was recorded. In one that is paused or asleep they are there.
+            if machine.spec.wanted == .paused || machine.isDormant {
+                records = try await recordedExecs(machine, open: true)
+            }
         }
         return records.values.sorted {
             ($0.startedAt ?? .init(milliseconds: 0), $0.id) < ($1.startedAt ?? .init(milliseconds: 0), $1.id)

@@ -33,7 +33,7 @@ final class SleepHook: PreplanHook, ReconcileHook, PoststopHook {
         guard machine.spec.sleeps, !isFallingAsleep, !run.state.isSaving, !machine.status.isKept else { return }
         var last = meter.take()
         if let limit = machine.spec.idle, let sample = await sample(machine, run),
-            let idle = last?.take(sample, limit: limit), idle >= limit
+            let idle = last?.take(sample, limit: limit, window: IdleMeter.interval(limit)), idle >= limit
         {
             isFallingAsleep = true
             return
@@ -44,8 +44,10 @@ final class SleepHook: PreplanHook, ReconcileHook, PoststopHook {
 
     /// The guest's kernel may have acknowledged a request that no process has read, and its client repeats nothing.
     func poststop(_ handle: MachineHandle) async throws {
+        guard isFallingAsleep else { return }
         isFallingAsleep = false
-        guard let machine = try await ifFound({ try await vm.store.current() }), machine.spec.sleeps,
+        // The VM may have been deleted or moved, and the rest of its cleanup must still follow.
+        guard let machine = try? await vm.store.current(), machine.spec.sleeps,
             (try? await controller.takeContact(with: machine)) != false
         else { return }
         try await controller.wake(machine)
@@ -79,7 +81,7 @@ final class SleepHook: PreplanHook, ReconcileHook, PoststopHook {
         guard now >= meter.dueAt, !run.isHeld, !run.isPausedForBackup else { return }
         var idle = Duration.zero
         if let sample = await sample(machine, run) {
-            idle = meter.take(sample, limit: limit)
+            idle = meter.take(sample, limit: limit, window: IdleMeter.interval(limit))
         } else {
             meter.skip(at: now, limit: limit)
         }

@@ -108,7 +108,9 @@ extension Volumes {
         let volume = loaded.record.name
         let resource = ResourceReference("volume", volume)
         try Volumes.refuseDeleting(volume, loaded.record.spec)
-        guard loaded.status.state == .ready else {
+        // The VMs of a stack's copy get their volumes before those have content.
+        let awaitsFork = loaded.record.spec.isForked && loaded.status.size == nil && spec.wanted == .stopped
+        guard loaded.status.state == .ready || awaitsFork else {
             throw CoveyError(
                 .conflict, "volume \(volume) is \(loaded.status.state.rawValue)",
                 remedy: "wait until it is ready: covey volume inspect \(volume)", resource: resource)

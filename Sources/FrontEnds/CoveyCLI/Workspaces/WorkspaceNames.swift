@@ -101,7 +101,7 @@ struct Workspace: Encodable, Sendable {
         self.name = name
         self.machine = machine.metadata.name
         machineID = machine.metadata.id.description
-        phase = machine.status.phase
+        phase = machine.isDormant ? .running : machine.status.phase
         image = machine.spec.image
         folder = labels[WorkspaceNames.Label.folder] ?? ""
         path = labels[WorkspaceNames.Label.path] ?? ""

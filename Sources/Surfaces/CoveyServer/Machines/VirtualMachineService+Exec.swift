@@ -157,8 +157,9 @@ extension VirtualMachineService {
         try await context.wait(for: machine) { $0.status.node != nil || $0.spec.wanted == .stopped }
     }
 
-    /// Whether it runs; false while it is on its way up.
+    /// Whether it runs, or its node will wake it; false while it is on its way up.
     private func isRunning(_ machine: VirtualMachine) throws -> Bool {
+        if machine.isDormant { return true }
         let name = machine.metadata.name
         let phase = machine.status.phase
         switch phase {

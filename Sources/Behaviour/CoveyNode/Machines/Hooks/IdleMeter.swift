@@ -39,8 +39,10 @@ struct IdleMeter: Hashable, Sendable {
     static func interval(_ limit: Duration) -> Duration { min(max(limit / 6, .seconds(1)), .seconds(60)) }
 
     /// Takes a sample. Returns for how long the machine has not been used.
-    mutating func take(_ sample: Sample, limit: Duration) -> Duration {
-        if last.map({ IdleMeter.isUsed(from: $0, to: sample) }) ?? true { usedAt = sample.at }
+    ///
+    /// - Parameter window: The shortest time that rates are taken over. A guest counts its CPU time in ticks.
+    mutating func take(_ sample: Sample, limit: Duration, window: Duration = .zero) -> Duration {
+        if last.map({ IdleMeter.isUsed(from: $0, to: sample, window: window) }) ?? true { usedAt = sample.at }
         last = sample
         let idle = sample.at - usedAt
         // Not later than the end of its idle time, where it is not used until then.
@@ -58,9 +60,9 @@ struct IdleMeter: Hashable, Sendable {
     /// It is to be looked at now: its idle time has become shorter.
     mutating func hasten(at now: Duration) { dueAt = min(dueAt, now) }
 
-    private static func isUsed(from old: Sample, to new: Sample) -> Bool {
+    private static func isUsed(from old: Sample, to new: Sample, window: Duration) -> Bool {
         if new.visits.open > 0 || new.visits.begun != old.visits.begun || new.wasContacted { return true }
-        let seconds = (new.at - old.at) / .seconds(1)
+        let seconds = max(new.at - old.at, window) / .seconds(1)
         guard seconds > 0 else { return false }
         // Counters that went back are another's.
         guard new.cpu >= old.cpu, new.bytes >= old.bytes else { return true }

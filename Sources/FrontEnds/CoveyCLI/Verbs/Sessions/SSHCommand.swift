@@ -62,7 +62,7 @@ struct SSHCommand: Verb {
         let program = try SSHCommand.program()
         try await global.of(host).connect { client in
             let machine = try await client.machines.get(host.machine)
-            guard machine.spec.wanted == .running else {
+            guard machine.spec.wanted == .running || machine.isDormant else {
                 throw CoveyError(
                     .conflict, "vm \(machine.metadata.name) is \(machine.status.phase.rawValue)",
                     remedy: machine.notRunningRemedy)
