@@ -14,7 +14,7 @@ ENVIRONMENT = {
     "POSTGRES_PASSWORD": "only-for-tests",
     "POSTGRES_HOST_AUTH_METHOD": "trust",
 }
-APPLICATION = '''
+APPLICATION = """
 import ctypes, http.server, signal, sys, threading
 pq = ctypes.CDLL("libpq.so.5")
 pq.PQconnectdb.restype = pq.PQexec.restype = ctypes.c_void_p
@@ -49,7 +49,7 @@ class Shop(http.server.BaseHTTPRequestHandler):
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())
 http.server.ThreadingHTTPServer.request_queue_size = 128
 http.server.ThreadingHTTPServer(("", 8080), Shop).serve_forever(60)
-'''
+"""
 NGINX = (
     "daemon off; error_log stderr; events {} "
     "http { access_log off; proxy_read_timeout 300s; proxy_connect_timeout 75s; "
@@ -83,10 +83,16 @@ def compose(port: str) -> str:
         return {"test": ["CMD", *test], "interval": "5s", "timeout": "60s", "start_period": "10m"}
 
     members: dict[str, dict[str, Any]] = {
-        "db": {"volumes": [f"data:{DATA}"], "stop_signal": "SIGINT", "healthcheck": healthy("pg_isready", "-h", "127.0.0.1")},
+        "db": {
+            "volumes": [f"data:{DATA}"],
+            "stop_signal": "SIGINT",
+            "healthcheck": healthy("pg_isready", "-h", "127.0.0.1"),
+        },
         "app": {
             "depends_on": {"db": {"condition": "service_healthy"}},
-            "healthcheck": healthy("bash", "-c", "exec 3<>/dev/tcp/127.0.0.1/8080; printf 'GET /check\\n\\n' >&3; cat <&3"),
+            "healthcheck": healthy(
+                "bash", "-c", "exec 3<>/dev/tcp/127.0.0.1/8080; printf 'GET /check\\n\\n' >&3; cat <&3"
+            ),
         },
         "web": {"depends_on": {"app": {"condition": "service_healthy"}}, "ports": [f"{port}:80"]},
     }

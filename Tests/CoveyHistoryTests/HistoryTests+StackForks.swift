@@ -228,4 +228,75 @@ extension HistoryTests {
             }
         }
     }
+
+    @Test("commands treat a sleeping VM as a running one")
+    func commandsDuringSleep() async throws {
+        func file(_ command: String) -> String {
+            """
+            stack: shop
+            volumes:
+              data: { size: 16M }
+            machines:
+              db: { image: img, memory: 128M, disk: 32M, idle: 10s, volumes: ["data:/data"], command: [\(command)] }
+            """
+        }
+        try await Scenario.with(networks: true) { scenario in
+            func fallAsleep() async throws -> VirtualMachine {
+                try await scenario.until("it sleeps") { _ in try await scenario.areAsleep(["db"]) }
+                return try await scenario.machine("db")
+            }
+            try await scenario.apply(file("serve"))
+            try await scenario.write("kept", to: scenario.machine("db"))
+            try await scenario.covey("network create other")
+            let first = try await fallAsleep()
+            #expect(try !first.hasExited(image: ImageConfiguration()))
+            try await scenario.covey("snapshot create db --name early")
+            #expect(try await scenario.covey("snapshot restore early", exits: 4).contains("asleep"))
+            try await scenario.covey("vm set db --network other --dry-run", exits: 4)
+            try await scenario.covey("wait db --for ready")
+            try await scenario.apply(file("serve"))
+            #expect(try await scenario.areAsleep(["db"]))
+
+            let changed = try await scenario.attempt("vm set db -m 256M")
+            #expect((changed.output + changed.error).contains("next start"), "\(changed)")
+            #expect(try await scenario.machine("db").status.phase == .running)
+
+            _ = try await fallAsleep()
+            try await scenario.apply(file("other"))
+            #expect(try await scenario.read(scenario.machine("db")) == "kept")
+            _ = try await fallAsleep()
+            try await scenario.covey("stack rm shop")
+            // Each of the two VMs woke for its stop.
+            let events = try await scenario.covey("events --reason stopped").split(separator: "\n")
+            #expect(events.count { $0.contains("db") && !$0.contains("suspended") } == 2, "\(events)")
+        }
+    }
+
+    @Test("a sleeping HA VM leaves a host that shuts down, and fails over from one that is lost")
+    func sleepWithFailover() async throws {
+        try await Scenario.with(networks: true) { scenario in
+            try await scenario.covey(
+                "vm create --name db \(Scenario.size) --on-partition stop --replicate 1h --idle 10s img")
+            try await scenario.write("kept", to: scenario.machine("db"), root: true)
+            func hostOfSleeper() async throws -> String {
+                try await scenario.until("it sleeps with a final replica") { _ in
+                    try await scenario.areAsleep(["db"]) ? try await scenario.machine("db").hasFinalReplica : false
+                }
+                return try await scenario.host(scenario.machine("db").status.node)
+            }
+            let first = try await hostOfSleeper()
+            #expect(try await scenario.simulated.complete(["system", "shutdown"], on: first).code == 0)
+            #expect(try await scenario.areAsleep(["db"]))
+            #expect(try await scenario.simulated.complete(["system", "shutdown", "--cancel"], on: first).code == 0)
+            let second = try await hostOfSleeper()
+            #expect(second != first)
+
+            try await scenario.powerOff(second)
+            try await scenario.until("it has failed over") { _ in
+                let machine = try await scenario.machine("db")
+                return try await scenario.host(machine.status.node) != second && machine.isSteady
+            }
+            #expect(try await scenario.read(scenario.machine("db"), root: true) == "kept")
+        }
+    }
 }

@@ -80,7 +80,7 @@ extension LocalGateway {
             do {
                 let machine = try await agent.repositories.machines.get(id)
                 if machine.status.runGeneration > generation { return machine.status.runGeneration }
-                if machine.isOver(at: agent.node.clock.now()) { return nil }
+                if !machine.isIdleSleeper, machine.isOver(at: agent.node.clock.now()) { return nil }
             } catch let error as CoveyError where error.code == .notFound {
                 return nil
             }
@@ -143,7 +143,7 @@ extension LocalGateway {
     func hasEnded(_ id: MachineID) async throws -> Bool {
         let machine = try await agent.repositories.machines.get(id)
         if machine.status.phase == .stopped, machine.status.runGeneration == 0 { return false }
-        return machine.isOver(at: agent.node.clock.now())
+        return !machine.isIdleSleeper && machine.isOver(at: agent.node.clock.now())
     }
 
     private func untilOver(_ id: MachineID) async throws {

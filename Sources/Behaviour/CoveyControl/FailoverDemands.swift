@@ -18,7 +18,7 @@ struct FailoverDemands {
         }
         let replica = machine.replica?.node
         if machine.replica?.inherited != false, !mark.isConfirmed { try await checkArtifacts(of: machine, in: view) }
-        return try await repositories.moves.demand(of: machine, for: replica, in: view)
+        return try await repositories.moves.demand(of: machine, for: replica, isWoken: machine.spec.sleeps, in: view)
     }
 
     /// The demands of all VMs that can fail over, and the cluster without those VMs.

@@ -24,7 +24,7 @@ struct ReplicaRelocation {
             if transfer.state == .requested, present.contains(transfer.target) { return try await describe(transfer) }
             if transfer.state == .failed, attempts[id] != nil { return nil }
         }
-        let (demand, others) = try await repositories.moves.demand(of: machine, in: view)
+        let (demand, others) = try await repositories.moves.demand(of: machine, isWoken: machine.spec.sleeps, in: view)
         var scheduler = Scheduler(others)
         guard case .place(let target) = scheduler.schedule(demand), target != holder,
             try await repositories.replicas.canMove()

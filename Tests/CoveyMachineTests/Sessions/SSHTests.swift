@@ -185,6 +185,21 @@ struct SSHTests {
 /// What needs an image built from packages: too long for the gate, and run by a soak.
 @Suite("ssh in Debian", .tags(.machine), .serialized, .host(networking: false))
 struct LongSSHTests {
+    @Test("ssh wakes a sleeping VM, and a silent session keeps it awake")
+    func sleeper() async throws {
+        let user = try await SSHUser.ofSuite()
+        let host = user.host
+        try await host.succeed("vm", "create", "--name", "sleeper", "--idle", "2s", "busybox")
+        func fallAsleep() async throws {
+            try await eventually("it sleeps") { try await host.run("ps").text.contains("asleep") }
+        }
+        try await fallAsleep()
+        #expect(try await user.ssh("sleeper.vm", "sleep 6; echo awake").text == "awake\n")
+        try await fallAsleep()
+        #expect(try await user.covey("ssh", "sleeper", "--", "echo", "awake").text == "awake\n")
+        try await host.succeed("vm", "rm", "-f", "sleeper")
+    }
+
     @Test("in Debian with systemd: rsync, git clone, a user of the image, and the ssh of an image of its own")
     func debian() async throws {
         let user = try await SSHUser.ofSuite()

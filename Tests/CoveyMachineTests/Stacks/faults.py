@@ -33,7 +33,11 @@ def restart_daemon(*variables):
 def remains():
     """What a copy has on the host."""
     root = DIRECTORY / "a"
-    files = [path for pattern in ("vms/[!.]*", "vms/.templates/*", "vms/.disk-copies/*", "volumes/[!.]*") for path in root.glob(pattern)]
+    files = [
+        path
+        for pattern in ("vms/[!.]*", "vms/.templates/*", "vms/.disk-copies/*", "volumes/[!.]*")
+        for path in root.glob(pattern)
+    ]
     return resources(), sorted(files), run("covey", "doctor", "--leaks", "-q", code=None)
 
 
@@ -75,7 +79,9 @@ class Cluster(forks.Shop):
     def form(self):
         token = covey("cluster init -q --advertise 192.0.2.1")
         for number, node in enumerate("bc", start=2):
-            covey(f"--host unix:{DIRECTORY}/{node}/covey.sock cluster join --advertise 192.0.2.{number} --token {token}")
+            covey(
+                f"--host unix:{DIRECTORY}/{node}/covey.sock cluster join --advertise 192.0.2.{number} --token {token}"
+            )
         eventually(lambda: sum(node["status"]["voter"] for node in read("cluster status")["nodes"]) == 3)
 
     def nodes(self, stack):

@@ -116,7 +116,9 @@ class Shop(unittest.TestCase):
         eventually(lambda: fetch(PORT, "/order"))
 
     def create(self):
-        (self.directory / "stack.yaml").write_text(shop.stack(f"0.0.0.0:{PORT}", driver=os.environ.get("DRIVER", "qemu")))
+        (self.directory / "stack.yaml").write_text(
+            shop.stack(f"0.0.0.0:{PORT}", driver=os.environ.get("DRIVER", "qemu"))
+        )
         covey(f"apply -f {self.directory}/stack.yaml")
 
     def vm(self, stack, member):
@@ -138,7 +140,9 @@ class Shop(unittest.TestCase):
 class Forks:
     def test(self):
         before = resources()
-        self.assertEqual([member["start"] for member in read("stack fork shop --as pr1 --dry-run")["members"]], ["memory"] * 3)
+        self.assertEqual(
+            [member["start"] for member in read("stack fork shop --as pr1 --dry-run")["members"]], ["memory"] * 3
+        )
         self.assertEqual(resources(), before)
         ports = {}
         with load():
@@ -190,7 +194,9 @@ class Forks:
         with socket.socket(type=socket.SOCK_DGRAM) as datagrams:
             datagrams.sendto(b"x", (address, 80))
         covey("vm stats")
-        covey(f"logs {self.vm('pr2', 'db')}")
+        follower = subprocess.Popen(["covey", "logs", "-f", self.vm("pr2", "db")], stderr=subprocess.DEVNULL)
+        self.addCleanup(follower.wait)
+        self.addCleanup(follower.kill)
         time.sleep(3)
         self.assertTrue(is_asleep("pr2"))
 
@@ -210,6 +216,7 @@ class Forks:
             eventually(lambda: all(vm["status"]["phase"] == "running" for vm in members("pr2")))
 
         eventually(lambda: is_asleep("pr2"))
+        self.assertIsNone(follower.poll())
         covey(f"stop {self.vm('pr2', 'web')}")
         self.assertNotIn("suspended", read(f"vm inspect {self.vm('pr2', 'web')}")["status"])
         self.assertRaises(OSError, fetch, port)
@@ -224,7 +231,9 @@ class Compose(Forks, Shop):
         print(f"{time.strftime('%T')} docker compose {line}", flush=True)
         docker = [f"{os.environ['DOCKER']}/bin/docker", "--config", self.directory / "docker"]
         address = os.environ["COVEY_HOST"].replace("unix:", "unix://").replace("covey.sock", "covey-docker.sock")
-        return run(*docker, "-H", address, "compose", "-f", self.directory / "compose.yaml", *shlex.split(line), code=code)
+        return run(
+            *docker, "-H", address, "compose", "-f", self.directory / "compose.yaml", *shlex.split(line), code=code
+        )
 
     def create(self):
         (self.directory / "docker").mkdir()
@@ -246,12 +255,16 @@ class Compose(Forks, Shop):
         self.compose("-p pr3 up -d --force-recreate --no-deps --wait db")
         self.compose("-p pr3 restart --no-deps app")
         self.assertEqual(eventually(lambda: orders(port)), count)
-        self.assertIn("a copy of shop", self.compose("-p pr3 run --rm --no-deps -v shop_data:/data:ro app true", code=1))
+        self.assertIn(
+            "a copy of shop", self.compose("-p pr3 run --rm --no-deps -v shop_data:/data:ro app true", code=1)
+        )
 
     def check_sleep(self, port):
         covey("stack set pr2 --idle 20s")
         eventually(lambda: is_asleep("pr2"))
         self.assertEqual(self.compose("-p pr2 ps --format {{.State}}").split(), ["running"] * 3)
+        self.assertEqual(len(self.compose("-p pr2 stats --no-stream --format {{.Name}}").split()), 3)
+        self.assertTrue(is_asleep("pr2"))
         self.assertEqual(self.compose("-p pr2 exec app echo awake"), "awake")
         super().check_sleep(port)
         self.compose("-p pr2 stop")

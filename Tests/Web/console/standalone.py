@@ -266,6 +266,22 @@ class Standalone(BrowserTest):
         console.submit()
         expect(console.row("copy")).to_contain_text("no schedule")
 
+    def test_a_stack_is_forked_and_its_copy_sleeps_and_is_removed(self) -> None:
+        covey("run", "-d", "--name", "web", "--label", "covey.stack=site", "busybox", "--", "sleep", "3600")
+        self.addCleanup(covey, "stack", "rm", "site", "--volumes")
+        covey("exec", "web", "--", "sh", "-c", "echo forked >/mark")
+        console = self.logged_in()
+        console.go("Stacks")
+        console.choose("site", "Fork")
+        console.submit({"Name of the copy": "trial", "Remove it after": "2h", "Sleep when idle for": "3s"})
+        expect(console.row("trial")).to_contain_text("copy of site")
+        expect(console.row("trial")).to_contain_text("1 asleep")
+        self.assertEqual(covey("exec", "trial-web", "cat", "/mark"), "forked")
+        console.choose("trial", "Remove")
+        console.submit({"Also delete its volumes": True})
+        expect(console.row("trial")).to_have_count(0)
+        self.assertEqual(covey("stack", "ls", "-q"), "site")
+
     def test_an_administrator_acts_on_the_vms_of_all_tenants(self) -> None:
         covey("kernel", "share")
         covey("tenant", "create", "team")

@@ -52,12 +52,23 @@ extension MachineSpec {
     }
 }
 
+extension MachineChange {
+    /// Whether it concerns what saved memory fixes, so that a sleeping VM has to wake for it.
+    package var needsWake: Bool {
+        let hardware = cpus != nil || memory != nil || disk != nil || diskLimit != nil || networks != nil
+        return hardware || !attach.isEmpty || !detach.isEmpty || !environment.isEmpty || !removedEnvironment.isEmpty
+    }
+}
+
 extension VirtualMachine {
     /// Whether it sleeps, or is on its way back. Clients see it as running.
     package var isDormant: Bool {
         spec.isAsleep
             || spec.maySleep && spec.wanted == .running && status.suspended != nil && status.phase != .failed
     }
+
+    /// The same for being idle only. A sandbox that resumes by itself is shown as paused.
+    package var isIdleSleeper: Bool { isDormant && (spec.sleeps || spec.autoResumeMilliseconds == nil) }
 
     /// The same as ``MachineSpec/checkIdle()``, with what its current run shows.
     package func checkIdle() throws(CoveyError) {
@@ -72,10 +83,13 @@ extension VirtualMachine {
             && (other.spec.idle != nil || other.spec.sleeps) && !other.spec.deleting
     }
 
+    /// Whether it runs undisturbed, and nothing waits for it to become ready.
+    package var canFallAsleep: Bool { isSteady && isReady }
+
     /// Whether it lets its stack sleep: it has been idle for long enough, or is not going to run.
     package func allowsSleep(at now: Timestamp) -> Bool {
         guard spec.wanted == .running, let idle = spec.idle else { return true }
         if status.phase.holdsNothing, status.phase != .pending { return !willRunAgain }
-        return isSteady && status.lastActivity.map { now.since($0) >= idle } == true
+        return canFallAsleep && status.lastActivity.map { now.since($0) >= idle } == true
     }
 }

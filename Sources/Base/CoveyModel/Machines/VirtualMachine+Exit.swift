@@ -7,6 +7,7 @@ extension VirtualMachine {
     /// - Parameter image: Its image, which may supply the command.
     package func hasExited(image: ImageConfiguration) throws(CoveyError) -> Bool {
         if status.exitCode != nil { return true }
+        if isIdleSleeper { return false }
         let name = metadata.name
         switch status.phase {
         case .stopped, .failed:

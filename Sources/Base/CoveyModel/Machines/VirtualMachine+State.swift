@@ -5,7 +5,7 @@ extension VirtualMachine {
 
     /// Whether it is paused or suspended, and not for being idle.
     package var isPaused: Bool {
-        if spec.autoResumeMilliseconds == nil, isDormant { return false }
+        if isIdleSleeper { return false }
         return status.phase == .paused || status.suspended != nil && status.suspended?.template == nil
     }
 

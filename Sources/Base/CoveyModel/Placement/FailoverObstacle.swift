@@ -63,7 +63,8 @@ extension VirtualMachine {
         if hasFinalReplica { return nil }
         // Its service has stopped it only to start another, so the loss of its host is a crash like any other.
         let isReplaced = spec.service?.departure != nil && !(replica.inherited && replica.outdated)
-        if spec.hold != nil || !isReplaced && (replica.outdated || spec.wanted == .stopped) { return .outdated }
+        let isStopped = spec.wanted == .stopped && !spec.sleeps
+        if spec.hold != nil || !isReplaced && (replica.outdated || isStopped) { return .outdated }
         guard let limit = spec.maxReplicaAge, let lag = replicaLag(at: now), lag > limit else { return nil }
         return .tooOld(limit: limit)
     }

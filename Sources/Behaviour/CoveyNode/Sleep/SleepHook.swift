@@ -87,7 +87,7 @@ final class SleepHook: PreplanHook, ReconcileHook, PoststopHook {
         }
         try await storeActivity(machine, idleFor: idle, limit: limit)
         try await reportObstacle(machine, run)
-        guard idle >= limit, machine.isSteady else { return }
+        guard idle >= limit, machine.canFallAsleep else { return }
         let peers = try await controller.peers(of: machine)
         guard peers.allSatisfy({ $0.allowsSleep(at: vm.clock.now()) }) else { return }
         try await controller.sleep([machine] + peers)

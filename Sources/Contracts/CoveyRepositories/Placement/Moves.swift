@@ -10,9 +10,11 @@ package struct Moves: Sendable {
 
     /// What the scheduler needs to find another node for a VM: its demand, and the cluster without it.
     ///
-    /// - Parameter target: The only node to consider. It overrides the node that the VM names.
+    /// - Parameters:
+    ///   - target: The only node to consider. It overrides the node that the VM names.
+    ///   - isWoken: Whether it sleeps, and is to run there.
     package func demand(
-        of machine: VirtualMachine, for target: NodeID? = nil, in view: ClusterView
+        of machine: VirtualMachine, for target: NodeID? = nil, isWoken: Bool = false, in view: ClusterView
     ) async throws -> (demand: Demand, view: ClusterView) {
         var (unbound, view) = (machine, view)
         (unbound.status.node, unbound.spec.volumes) = (nil, [])
@@ -21,7 +23,7 @@ package struct Moves: Sendable {
             view.members[index].reservations.removeAll { $0.machine == machine.metadata.id }
         }
         var demand = try await placements.demand(of: unbound, in: view)
-        demand.reservation.resources = Resources(machine.spec, isRunning: machine.spec.wanted != .stopped)
+        demand.reservation.resources = Resources(machine.spec, isRunning: machine.spec.wanted != .stopped || isWoken)
         if let target { demand.pins[target] = "the VM's disks go to another node" }
         if let node = machine.status.node { demand.excluded[node] = "the VM is there" }
         return (demand, view)
@@ -60,7 +62,8 @@ package struct Moves: Sendable {
             let diesInTime =
                 status.phase.holdsNothing || [.scheduled, .preparing, .deleting].contains(status.phase)
                 || status.conditions.contains { $0.type == .fenced && $0.state == .yes }
-            return (isReplaced || !spec.deleting && spec.wanted != .stopped && isWanted) && diesInTime
+            let isNeeded = !spec.deleting && (spec.sleeps || spec.wanted != .stopped && isWanted)
+            return (isReplaced || isNeeded) && diesInTime
         }
     }
 
@@ -127,6 +130,8 @@ package struct Moves: Sendable {
             status.migrated = MigrationOutcome(request, error: CoveyError(.failure, "the VM's node was lost"))
         }
         (loaded.record.spec.hold, loaded.record.spec.fork, loaded.record.spec.origin) = (nil, nil, nil)
+        // Its memory is lost with its node, and only a VM with memory can sleep.
+        if machine.spec.sleeps { loaded.record.spec.wantStart(cold: false) }
         // An earlier restart must not keep it from its boot template.
         loaded.record.spec.startsCold = false
         try await finishRuns(of: machine.metadata.id, on: source, &draft)

@@ -269,10 +269,10 @@ extension VirtualMachine {
         let name = metadata.name
         let resource = ResourceReference("vm", name)
         guard !spec.deleting else { throw CoveyError(.conflict, "vm \(name) is being deleted", resource: resource) }
-        guard status.phase == .stopped || status.phase == .failed, spec.wanted == .stopped || status.phase == .failed
-        else {
+        guard status.phase == .stopped && spec.wanted == .stopped && !spec.sleeps || status.phase == .failed else {
+            let state = spec.sleeps ? "asleep" : status.phase.rawValue
             throw CoveyError(
-                .conflict, "vm \(name) is \(status.phase.rawValue), and would lose the data written since the snapshot",
+                .conflict, "vm \(name) is \(state), and would lose the data written since the snapshot",
                 remedy: "stop it first (covey vm stop \(name)), or restore to a new VM with --as", resource: resource)
         }
         try require(.restore)

@@ -75,7 +75,9 @@ struct MachineReplacement: Sendable {
         let stored = Successor(
             of: old, labels: successor.metadata.labels, spec: spec, node: routing.boundAtOnce, ttl: ttl,
             requestID: requestID)
-        if let deletion = try await repositories.successors.begin(stored, expected: Revision(old.metadata.revision)) {
+        let revision = Revision(old.metadata.revision)
+        let expected = try await context.wake(old, at: revision) ?? revision
+        if let deletion = try await repositories.successors.begin(stored, expected: expected) {
             try await context.finish(deletion, within: Self.deletionLimit + old.spec.stopTimeout)
         }
         let (machine, operation) = try await repositories.successors.create(stored)

@@ -7,9 +7,7 @@ extension ServiceContext {
     /// not come back, the verb meets it as it is.
     func awake(_ machine: VirtualMachine) async throws -> VirtualMachine {
         guard machine.isDormant, machine.spec.sleeps || machine.spec.wanted == .running else { return machine }
-        let woken = try await repositories.machines.updateSpec(machine.metadata.id) { [now = repositories.now()] in
-            if $0.sleeps { $0.wake(at: now) }
-        }.machine
+        let woken = try await requestWake(of: machine, at: nil)
         do {
             return try await withWorkDeadline(.seconds(20), "waking vm \(machine.metadata.name)") {
                 try await self.wait(for: woken) { now in
@@ -21,5 +19,20 @@ extension ServiceContext {
         } catch let error as CoveyError where error.code == .deadline {
             return try await repositories.machines.get(machine.metadata.id)
         }
+    }
+
+    /// The same as ``awake(_:)``, for a change that expects a revision. Returns the revision to expect after the wake.
+    func wake(_ machine: VirtualMachine, at expected: Revision?) async throws -> Revision? {
+        guard machine.spec.sleeps else { return expected }
+        let woken = try await requestWake(of: machine, at: expected)
+        _ = try await awake(woken)
+        return expected.map { _ in Revision(woken.metadata.revision) }
+    }
+
+    private func requestWake(of machine: VirtualMachine, at expected: Revision?) async throws -> VirtualMachine {
+        try await repositories.machines.updateSpec(machine.metadata.id, expected: expected) {
+            [now = repositories.now()] in
+            if $0.sleeps { $0.wake(at: now) }
+        }.machine
     }
 }

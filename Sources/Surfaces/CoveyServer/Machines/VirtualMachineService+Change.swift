@@ -12,7 +12,7 @@ extension VirtualMachineService {
             throw CoveyError(.invalid, "the request changes nothing", remedy: "covey vm set --help lists the settings")
         }
         try Caller.acting.check(change, in: try Tenant(named: request.tenant))
-        let machine = try await machine(request.tenant, request.name)
+        var machine = try await machine(request.tenant, request.name)
         try machine.checkIsNoReplica()
         // Before the call is forwarded, since an older node would ignore these fields.
         if !change.life.availability.isEmpty { try await context.repositories.nodes.require(.failoverOptions) }
@@ -45,6 +45,11 @@ extension VirtualMachineService {
         if let node = machine.status.node {
             try await resolution.checkFree(change.publish, cluster: change.clusterPorts, on: node)
         }
+        var expected = request.hasExpectedRevision ? Revision(request.expectedRevision) : nil
+        if machine.spec.sleeps, change.needsWake, !request.dryRun {
+            expected = try await context.wake(machine, at: expected)
+            machine = try await context.repositories.machines.get(machine.metadata.id)
+        }
         let (wish, live) = (change, try await live(machine))
         let image = try await imageSize(machine, for: change)
         let drivers = change.driver == nil ? nil : try await drivers(of: machine)
@@ -62,7 +67,7 @@ extension VirtualMachineService {
         }
         let stack = try await context.stackRecord(of: machine.metadata.labels, in: tenant)
         let changed = try await context.repositories.machines.change(
-            machine.metadata.id, expected: request.hasExpectedRevision ? Revision(request.expectedRevision) : nil,
+            machine.metadata.id, expected: expected,
             requestID: context.requestID(request.requestID), parameters: asked, dryRun: request.dryRun
         ) { current in
             guard !current.spec.deleting else {

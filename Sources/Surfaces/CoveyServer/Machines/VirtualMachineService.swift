@@ -190,6 +190,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
                 remedy: "stop it first (covey vm stop \(name)), or force the removal (covey vm rm -f \(name))",
                 resource: ResourceReference("vm", name))
         }
+        if request.graceful, !machine.spec.isProtected { _ = try await context.awake(machine) }
         let changed = try await context.repositories.machines.updateSpec(
             machine.metadata.id, requestID: context.requestID(request.requestID), kind: .deleteMachine
         ) { spec in

@@ -70,6 +70,11 @@ extension StackService {
         for (permission, isNeeded) in needs where isNeeded {
             try Caller.acting.require(permission, in: tenant, for: "removing stack \(name)")
         }
+        // A program may write what it has in memory only when it is stopped.
+        let removed = Set(request.volumes ? belongings.volumes.map(\.metadata.id) : [])
+        for machine in belongings.machines where !removed.isSuperset(of: machine.spec.volumeIDs) {
+            _ = try await ifFound { try await context.awake(machine) }
+        }
         try await stacks.requestRemoval(of: name, in: tenant, because: .requested, volumes: request.volumes)
         try await context.waitForRemoval(ofStack: name, in: tenant)
         return Covey_V1_DeleteStackResponse()

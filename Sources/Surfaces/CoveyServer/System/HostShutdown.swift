@@ -228,13 +228,17 @@ struct HostShutdown: Sendable {
 
 extension VirtualMachine {
     /// One that has ended may wait for its restart, and one that is being deleted may still be flushing its volumes.
-    fileprivate var needsShutdown: Bool { !status.phase.hasEnded || spec.wanted != .stopped && !spec.deleting }
+    /// One that sleeps would fail over, or wake after the boot.
+    fileprivate var needsShutdown: Bool {
+        if spec.sleeps, spec.isHighlyAvailable || spec.onHostShutdown == .stayDown { return true }
+        return !status.phase.hasEnded || spec.wanted != .stopped && !spec.deleting
+    }
 
     fileprivate var isOnItsWay: Bool { pendingMigration != nil || spec.service?.evicted == true }
 
     fileprivate var leavesAtShutdown: Bool {
-        (spec.isHighlyAvailable || isReplaceable) && !spec.deleting && spec.hold == nil && spec.wanted != .stopped
-            && spec.onHostShutdown != .stayDown && !status.phase.hasEnded
+        (spec.isHighlyAvailable || isReplaceable) && !spec.deleting && spec.hold == nil
+            && spec.onHostShutdown != .stayDown && (spec.sleeps || spec.wanted != .stopped && !status.phase.hasEnded)
     }
 }
 

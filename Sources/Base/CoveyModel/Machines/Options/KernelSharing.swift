@@ -34,7 +34,8 @@ extension MachineStatus {
     /// Whether a VM's networks can be changed now. A running one gets interfaces as the members of a shared kernel do.
     package func allowsNetworkChange(of spec: MachineSpec) -> Bool {
         guard spec.kernelSharing?.network == nil else { return false }
-        return phase.holdsNothing || phase == .running && driver == .qemu && spec.kernelSharing != nil
+        guard phase == .running || spec.sleeps else { return phase.holdsNothing }
+        return driver == .qemu && spec.kernelSharing != nil
     }
 
     /// See ``Condition/sharedKernel``.

@@ -46,6 +46,7 @@ struct MachineWait: Sendable {
 
     /// Whether it is what is waited for.
     func reached(_ machine: VirtualMachine) throws(CoveyError) -> Bool {
+        if machine.isIdleSleeper { return goal == .running || goal == .ready }
         let phase = machine.status.phase
         switch goal {
         case .deleted: return false
