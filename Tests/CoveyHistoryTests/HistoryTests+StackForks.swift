@@ -231,13 +231,13 @@ extension HistoryTests {
 
     @Test("commands treat a sleeping VM as a running one")
     func commandsDuringSleep() async throws {
-        func file(_ command: String) -> String {
+        func file(_ seconds: Int) -> String {
             """
             stack: shop
             volumes:
               data: { size: 16M }
             machines:
-              db: { image: img, memory: 128M, disk: 32M, idle: 10s, volumes: ["data:/data"], command: [\(command)] }
+              db: { image: img, memory: 128M, disk: 32M, idle: 10s, volumes: ["data:/data"], command: [sleep, "\(seconds)"] }
             """
         }
         try await Scenario.with(networks: true) { scenario in
@@ -245,7 +245,7 @@ extension HistoryTests {
                 try await scenario.until("it sleeps") { _ in try await scenario.areAsleep(["db"]) }
                 return try await scenario.machine("db")
             }
-            try await scenario.apply(file("serve"))
+            try await scenario.apply(file(100_000))
             try await scenario.write("kept", to: scenario.machine("db"))
             try await scenario.covey("network create other")
             let first = try await fallAsleep()
@@ -254,7 +254,7 @@ extension HistoryTests {
             #expect(try await scenario.covey("snapshot restore early", exits: 4).contains("asleep"))
             try await scenario.covey("vm set db --network other --dry-run", exits: 4)
             try await scenario.covey("wait db --for ready")
-            try await scenario.apply(file("serve"))
+            try await scenario.apply(file(100_000))
             #expect(try await scenario.areAsleep(["db"]))
 
             let changed = try await scenario.attempt("vm set db -m 256M")
@@ -262,7 +262,7 @@ extension HistoryTests {
             #expect(try await scenario.machine("db").status.phase == .running)
 
             _ = try await fallAsleep()
-            try await scenario.apply(file("other"))
+            try await scenario.apply(file(200_000))
             #expect(try await scenario.read(scenario.machine("db")) == "kept")
             _ = try await fallAsleep()
             try await scenario.covey("stack rm shop")

@@ -14,7 +14,7 @@ struct StackService: Covey_V1_Stacks.SimpleServiceProtocol, APIService {
             RPC(
                 "Fork", .tenant((.vm, .create), (.vm, .change), (.vm, .use), (.network, .create)),
                 .post("stacks/{name}/fork")),
-            RPC("Update", .tenant((.vm, .change)), .patch("stacks/{name}")),
+            RPC("Update", .tenant((.vm, .change), (.vm, .use)), .patch("stacks/{name}")),
             RPC("Delete", .tenant((.vm, .delete)), .delete("stacks/{name}")),
         ], models: [ModelForm(Covey_V1_Stack.self, StackSummary.init)])
 
