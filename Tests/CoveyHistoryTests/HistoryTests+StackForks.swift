@@ -250,16 +250,24 @@ extension HistoryTests {
             try await scenario.covey("network create other")
             let first = try await fallAsleep()
             #expect(try !first.hasExited(image: ImageConfiguration()))
-            try await scenario.covey("snapshot create db --name early")
+            try await scenario.covey("snapshot create db early")
             #expect(try await scenario.covey("snapshot restore early", exits: 4).contains("asleep"))
             try await scenario.covey("vm set db --network other --dry-run", exits: 4)
-            try await scenario.covey("wait db --for ready")
+            try await scenario.covey("vm wait db --for ready")
             try await scenario.apply(file(100_000))
             #expect(try await scenario.areAsleep(["db"]))
 
             let changed = try await scenario.attempt("vm set db -m 256M")
-            #expect((changed.output + changed.error).contains("next start"), "\(changed)")
+            #expect(changed.output.contains("next-start"), "\(changed)")
             #expect(try await scenario.machine("db").status.phase == .running)
+
+            try await scenario.covey("volume create extra --size 16M --node \(scenario.host(first.status.node))")
+            for line in ["volume attach extra db:/extra", "volume detach extra db"] {
+                _ = try await fallAsleep()
+                try await scenario.covey(line)
+                let machine = try await scenario.machine("db")
+                #expect(machine.status.phase == .running && machine.status.volumes == machine.spec.volumeIDs)
+            }
 
             _ = try await fallAsleep()
             try await scenario.apply(file(200_000))

@@ -137,6 +137,7 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
         var trial = machine.spec
         trial.volumes = [VolumeMount(volume: mount.volume, volumeID: volume.metadata.id, path: mount.path)]
         try await context.stackRecord(of: machine.metadata.labels, in: Tenant(named: request.tenant))?.confine(&trial)
+        _ = try await context.awake(machine)
         return answer(
             try await context.repositories.volumes.attach(volume.metadata.id, to: machine.metadata.id, as: mount))
     }
@@ -145,7 +146,7 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
         request: Covey_V1_DetachVolumeRequest, context call: ServerContext
     ) async throws -> Covey_V1_VolumeAttachmentResponse {
         let volume = try await volume(request.tenant, request.name)
-        let machine = try await context.machine(request.tenant, request.machine)
+        let machine = try await context.awake(context.machine(request.tenant, request.machine))
         return answer(
             try await context.repositories.volumes.detach(
                 volume.metadata.id, from: machine.metadata.id, requestID: context.requestID(request.requestID)))
