@@ -102,7 +102,8 @@ struct SimulatedDaemon: Sendable {
     }
 
     private func machineHost(_ images: ImageStore, _ kernels: KernelStore) -> MachineHost {
-        let (machine, networks) = (node.machine, node.networks)
+        let machine = node.machine
+        let networks = node.networks
         var host = MachineHost(
             node: node.id, instance: node.instance, layout: paths.layout, repositories: repositories,
             drivers: [SimulatedDriver(machine)], supervisor: machine, memories: SimulatedMemories(machine),

@@ -57,6 +57,8 @@ struct LongFirecrackerStackTests {
             try await runScript(
                 #"cp "$1/forks.py" "$2/Benchmarks/bench/shop.py" "$3/payload/""#, LongStackForkTests.scripts,
                 Programs.checkout, host.folder)
+            try await runScript(
+                #"mkdir "$2/payload/root"; cp -a "$1/volumes" "$2/payload/root/""#, host.root, host.folder)
         }
     }
 }

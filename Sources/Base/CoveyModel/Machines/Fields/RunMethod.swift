@@ -51,7 +51,13 @@ package enum RunMethod: Sendable, CaseIterable {
         let refused: [(String, (inout MachineRequest) -> Void)] = [
             ("a restart policy", { $0.restart = nil }),
             ("an expiry", { ($0.ttl, $0.onExpiry, $0.idleStop) = (nil, nil, nil) }),
-            ("a sleep", { ($0.idle, $0.autoResume) = (nil, nil) }),
+            (
+                "a sleep",
+                {
+                    $0.idle = nil
+                    $0.autoResume = nil
+                }
+            ),
             (
                 "a health or ready check",
                 { ($0.health, $0.imageHealth, $0.ready, $0.readyProbe) = (nil, nil, nil, nil) }
