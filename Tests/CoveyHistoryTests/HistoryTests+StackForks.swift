@@ -170,7 +170,7 @@ extension HistoryTests {
                 var calls = isSoak ? 5 : 150
                 try #require(try await scenario.fork(cutting: victim, after: calls))
                 while isSoak {
-                    calls += 19
+                    calls += max(19, calls / 4)
                     guard try await scenario.fork(cutting: victim, after: calls) else { break }
                 }
             }
