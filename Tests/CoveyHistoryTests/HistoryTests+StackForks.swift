@@ -56,6 +56,7 @@ extension Scenario {
     fileprivate func fork(cutting victim: String, after calls: Int) async throws -> Bool {
         let before = try await inventory
         let (reply, wasCut) = try await attempt("stack fork shop --as pr", cutting: victim, after: calls)
+        #expect(reply.code != nil, "the command did not return")
         if wasCut { try await powerOn(victim) }
         try await until("the fork has ended") { _ in
             let stacks: [StackSummary] = try await self.list("stack ls")

@@ -113,19 +113,24 @@ struct StackForking: Sendable {
     /// Returns only by throwing: when the copy is being removed, or a node that it needs has fallen silent.
     private func renew(_ copy: StackRecord) async throws {
         let clock = StoreClock()
-        let nodes = Set(
-            plan.members.compactMap(\.original.status.node) + plan.original.volumes.compactMap(\.status.node))
         while true {
             try await clock.sleep(clock.elapsed() + Stacks.forkLease / 6)
             do {
                 try await repositories.stacks.renewFork(of: copy)
-                let present = try await repositories.nodes.present().union([context.settings.node])
-                guard let silent = nodes.subtracting(present).first else { continue }
-                throw CoveyError(.failure, "node \(try await repositories.nodes.name(of: silent)) sends no heartbeats")
+                guard let silent = try await silentNode() else { continue }
+                throw CoveyError(
+                    .failure, "node \(try await repositories.nodes.name(of: silent)) sends no heartbeats",
+                    remedy: "try again when it is back, and has removed its part of the copy")
             } catch let error as CoveyError where [.unavailable, .outcomeUnknown].contains(error.code) {
                 // The lease outlasts a short outage of the store.
             }
         }
+    }
+
+    private func silentNode() async throws -> NodeID? {
+        let needed = plan.members.compactMap(\.original.status.node) + plan.original.volumes.compactMap(\.status.node)
+        let present = try await repositories.nodes.present().union([context.settings.node])
+        return needed.first { !present.contains($0) }
     }
 
     private func finish(_ copy: StackRecord) async throws {
@@ -145,6 +150,7 @@ struct StackForking: Sendable {
         try await repositories.stacks.requestRemoval(
             of: name, in: plan.tenant, because: .failedCreation, volumes: false
         ) { $0.spec.fork?.requestID == requestID && $0.spec.fork?.deadline != nil }
+        guard try await silentNode() == nil else { return }
         try await context.waitForRemoval(ofStack: name, in: plan.tenant, within: .seconds(60))
     }
 }
