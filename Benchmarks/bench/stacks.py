@@ -41,7 +41,7 @@ def milliseconds_of(action: Callable[[], object]) -> float:
 
 
 def stack_fork(_: None, rounds: int, programs: str) -> list[Figure]:
-    """`covey stack fork` until the copy answers. Reference: `covey apply` of the stopped stack until it does."""
+    """`covey stack fork` until the copy answers. Reference: starting its stopped VMs in order until it does."""
     forks: list[float] = []
     starts: list[float] = []
     with namespace() as network, default_daemon(programs, network) as daemon:
@@ -55,7 +55,8 @@ def stack_fork(_: None, rounds: int, programs: str) -> list[Figure]:
         file.write_text(shop.stack(str(PORT)), encoding="utf-8")
 
         def start() -> None:
-            daemon.run("apply", "-f", str(file), limit=600)
+            for member in ("db", "app", "web"):
+                daemon.run("start", member, limit=600)
             request(PORT)
 
         def fork() -> None:
@@ -63,7 +64,7 @@ def stack_fork(_: None, rounds: int, programs: str) -> list[Figure]:
             request(next(int(port.split(":")[1]) for member in report["members"] for port in member["ports"]))
 
         with inside(network):
-            start()
+            daemon.run("apply", "-f", str(file), limit=600)
             for _round in range(rounds):
                 daemon.run("stop", "web", "app", "db")
                 starts.append(milliseconds_of(start))

@@ -52,7 +52,7 @@ extension Scenario {
         }
     }
 
-    /// Forks `shop` while a host loses its power, and removes the copy if it is whole. Returns whether the cut came in time.
+    /// Forks `shop` while a host loses its power, and removes the copy if it is whole. Returns whether it was disturbed.
     fileprivate func fork(cutting victim: String, after calls: Int) async throws -> Bool {
         let before = try await inventory
         let (reply, wasCut) = try await attempt("stack fork shop --as pr", cutting: victim, after: calls)
@@ -70,7 +70,8 @@ extension Scenario {
         }
         #expect(try await inventory == before, "\(victim) after \(calls) calls")
         try await expectAll("one")
-        return wasCut
+        // The connection to a host that has just returned may still be down.
+        return wasCut || reply.code != 0
     }
 
     @discardableResult
@@ -172,6 +173,7 @@ extension HistoryTests {
                 try #require(try await scenario.fork(cutting: victim, after: calls))
                 while isSoak {
                     calls += max(19, calls / 4)
+                    try #require(calls < 5000, "no fork succeeds")
                     guard try await scenario.fork(cutting: victim, after: calls) else { break }
                 }
             }
