@@ -6,6 +6,7 @@ import os
 import subprocess
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from . import shop
@@ -19,7 +20,8 @@ from .namespaces import inside, namespace
 BUILDER = Path(__file__).resolve().parents[2] / "Tests/CoveyMachineTests/Images/base.sh"
 PORT = 8000
 SLEEPERS = 1000
-BATCH = 20
+BATCH = 6
+FIRST_PORT = 10000
 # Long enough for one of the daemon's full reconciliations.
 WINDOW = 300
 
@@ -94,33 +96,32 @@ def wake(_: None, rounds: int, programs: str) -> list[Figure]:
     return [against("wake", wakes, resumes, "ms", "vm resume", goal="at most 1.3")]
 
 
-def idle_cpu(daemon: Daemon) -> float:
-    """The daemon's milliseconds of CPU time in a second."""
-    time.sleep(15)
-    before = cpu_time(daemon)
-    time.sleep(WINDOW)
-    return (cpu_time(daemon) - before) / WINDOW
+def add_sleepers(daemon: Daemon, count: int) -> None:
+    def add(number: int) -> None:
+        options = ["--name", f"vm{number}", "-m", "96M", "--idle", "1s", "-p", f"{FIRST_PORT + number}:80"]
+        made = json.loads(daemon.run("run", "-d", "-o", "json", *options, "busybox", "sleep", "100000", limit=600))
+        saved = Path(daemon.root, "vms", made["metadata"]["id"], "suspended")
+        until("the VM is suspended", (saved / "run.json").exists, limit=600)
+        until("the VM sleeps", lambda: daemon.machine(f"vm{number}")["status"]["phase"] == "stopped")
+        # It never wakes, and the saved memory of all would take 70 GiB.
+        os.truncate(saved / "state", 0)
+
+    with ThreadPoolExecutor(BATCH) as pool:
+        list(pool.map(add, range(count)))
+    until("all VMs sleep", lambda: daemon.run("ps").count(" asleep ") == count)
 
 
 def sleepers(_: None, rounds: int, programs: str) -> list[Figure]:
-    """The CPU time of an idle daemon with 1,000 sleeping VMs, each with a port. Reference: with one."""
-    with default_daemon(programs) as daemon:
-        assert daemon.process is not None
-
-        def add(name: str, count: int) -> None:
-            options = ["--count", str(count), "--name", name, "-m", "96M", "--idle", "1s", "-p", "80"]
-            daemon.run("run", "-d", *options, "busybox", "--", "sleep", "100000", limit=600)
-            until("all VMs sleep", lambda: " running " not in daemon.run("ps"), limit=600)
-
-        try:
-            add("first", 1)
-            few = idle_cpu(daemon)
-            for batch in range(SLEEPERS // BATCH):
-                add(f"batch{batch}", BATCH)
-            until("all VMs sleep", lambda: daemon.run("ps").count(" asleep ") == SLEEPERS + 1)
-            many = idle_cpu(daemon)
-        finally:
-            # None of the VMs runs, so removing the daemon's directory removes them, and much sooner than the API.
-            daemon.process.terminate()
-            daemon.process.wait()
-    return [against("sleepers-1000", [many], [few], "ms/s", "one sleeping VM", goal="at most 1")]
+    """The CPU time of an idle daemon with 1,000 sleeping VMs, each with a port. Reference: a second one with one."""
+    with default_daemon(programs) as few, default_daemon(programs) as many:
+        assert many.process is not None
+        add_sleepers(few, 1)
+        add_sleepers(many, SLEEPERS)
+        time.sleep(30)
+        before = [cpu_time(daemon) for daemon in (many, few)]
+        time.sleep(WINDOW)
+        used = [(cpu_time(daemon) - start) / WINDOW for daemon, start in zip((many, few), before)]
+        # None of the VMs runs, so removing the daemon's directory removes them, and much sooner than the API.
+        many.process.terminate()
+        many.process.wait()
+    return [against("sleepers-1000", used[:1], used[1:], "ms/s", "one sleeping VM", goal="at most 1")]

@@ -93,12 +93,15 @@ class Cluster(forks.Shop):
         covey("vm migrate app --to c")
         covey("vm set web --cluster-port 0.0.0.0:8001:80")
         with load():
-            report = read("stack fork shop --as pr1 --idle 20s --keep cluster-ports")
+            report = read("stack fork shop --as pr1 --idle 20s --keep cluster-ports --egress open")
         self.assertEqual([member["start"] for member in report["members"]], ["memory"] * 3)
         self.assertEqual(self.nodes("pr1"), self.nodes("shop"))
         (port,) = (int(port.split(":")[1]) for member in report["members"] for port in member["clusterPorts"])
         self.assertNotEqual(port, 8001)
         count = orders(port, "192.0.2.1")
+        for number in (1, 2, 3):
+            attempt = f"timeout 3 bash -c 'exec 3</dev/tcp/192.0.2.{number}/8001' || echo failed"
+            self.assertEqual(covey("exec pr1-app -- sh -c", attempt), "failed")
 
         # Node c has no member with a port, so it only relays.
         eventually(lambda: is_asleep("pr1"))

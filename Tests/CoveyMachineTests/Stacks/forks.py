@@ -112,8 +112,15 @@ class Shop(unittest.TestCase):
 
     def setUp(self):
         self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.addCleanup(self.show_logs)
         self.create()
         eventually(lambda: fetch(PORT, "/order"))
+
+    def show_logs(self):
+        """Of the VMs that a failure has left."""
+        for name in run("covey", "vm", "ls", "-q", code=None).split():
+            print(f"--- {name}", flush=True)
+            subprocess.run(["covey", "logs", "--tail", "15", name], stderr=subprocess.STDOUT, timeout=60, check=False)
 
     def create(self):
         (self.directory / "stack.yaml").write_text(
