@@ -86,7 +86,7 @@ struct FormatTests {
         "backup store add", "backup store rm", "backup create", "backup schedule", "backup inspect", "backup verify",
         "backup restore", "backup rm",
         "service create", "service update", "service rollback", "service inspect", "service logs", "service rm",
-        "cluster rebalance", "trash restore", "trash purge",
+        "cluster rebalance", "trash restore", "trash purge", "stack fork", "stack set", "stack rm",
     ]
 
     @Test("every verb is walked, here or elsewhere")
