@@ -7,6 +7,24 @@ import Testing
 
 @testable import CoveyNode
 
+/// Its watches lose all events once `isDeaf` is set.
+private final class LossyStore: StoreWrapper {
+    let base: any Store
+    let isDeaf = Atomic(false)
+
+    init(_ base: any Store) { self.base = base }
+
+    func transact(_ transaction: Transaction) async throws -> TransactionResult { try await base.transact(transaction) }
+
+    func watch(_ prefix: StoreKey, from revision: Revision?) async throws -> WatchStream {
+        let stream = try await base.watch(prefix, from: revision)
+        return WatchStream { [self] in
+            for try await answer in stream where !isDeaf.load(ordering: .sequentiallyConsistent) { return answer }
+            return nil
+        }
+    }
+}
+
 @Suite(.timeLimit(.minutes(10))) struct SleepTests {
     private func create(_ rig: Rig, _ change: @escaping (inout MachineSpec) -> Void) async throws -> VirtualMachine {
         let (machine, created) = try await rig.create("web") { spec in
@@ -81,6 +99,58 @@ import Testing
             #expect(rig.networks.connect(to: id))
             let woken = try await rig.wait(id, "a new TTL") { $0?.spec.pendingTTL == nil && $0?.spec.expiresAt != nil }
             #expect(woken?.spec.expiresAt == time.at(.seconds(300)) && woken?.spec.onExpiry == .suspend)
+        }
+    }
+
+    @Test("a wake needs neither the store's watch nor a resync", arguments: ["connection", "session", "peer"])
+    func lostEvents(cause: String) async throws {
+        try await Rig.with { rig in
+            let store = LossyStore(rig.store)
+            let repositories = try await Repositories.open(store, ids: Rig.ids, now: Rig.now)
+            let agent = try rig.start(clock: ManualTime().node, repositories: repositories)
+            let id = try await create(rig) { spec in
+                spec.autoResumeMilliseconds = 300_000
+                spec.onExpiry = .suspend
+            }.metadata.id
+            let expired = try await rig.repositories.machines.updateSpec(id) { $0.expire() }.machine
+            _ = try await rig.wait(id, "suspended") { $0?.status.phase == .stopped && $0?.isPaused == true }
+            try await agent.waitForNetworking(of: "\(id)", generation: expired.metadata.generation)
+            try await rig.eventually("it rests") { agent.worker(id)?.vm.slot.state.isResting == true }
+            store.isDeaf.store(true, ordering: .sequentiallyConsistent)
+            if cause == "peer" { _ = try await rig.repositories.machines.updateSpec(id) { $0.wake(at: Rig.now()) } }
+            if cause == "session" {
+                try await agent.visiting(expired) {}
+            } else {
+                #expect(rig.networks.connect(to: id))
+            }
+            #expect(try await waitForRun(2, of: id, rig)?.spec.wanted == .running)
+        }
+    }
+
+    @Test("sleeping VMs take turns in the resync, which omits no other VM")
+    func rotation() async throws {
+        try await Rig.with { rig in
+            try rig.start(clock: ManualTime().node)
+            let id = try await create(rig) { $0.autoResumeMilliseconds = 300_000 }.metadata.id
+            let awake = try await rig.repositories.machines.get(id)
+            _ = try await rig.repositories.machines.updateSpec(id) { spec in
+                spec.onExpiry = .suspend
+                spec.expire()
+            }
+            let asleep = try #require(try await rig.wait(id, "suspended") { $0?.status.phase == .stopped })
+            let rotation = SleeperRotation()
+            let ids = (0..<3 * SleeperRotation.turnsPerRound).map { _ in Rig.ids.next(VirtualMachine.self) }
+            for id in ids {
+                let metadata = Metadata(id: id, name: "vm", tenant: "default", createdAt: Rig.now())
+                rotation.observe(VirtualMachine(metadata: metadata, spec: asleep.spec, status: asleep.status))
+            }
+            rotation.observe(asleep)
+            rotation.observe(awake)
+            for _ in 1...2 {
+                let rounds = (1...3).map { _ in Set(rotation.nextRound().keys) }
+                #expect(rounds.allSatisfy { !$0.contains(id) })
+                #expect(rounds.flatMap(Set(ids).subtracting).sorted() == ids.sorted())
+            }
         }
     }
 

@@ -36,6 +36,7 @@ package final class NodeAgent: Sendable {
     private let volumeReplicator: VolumeReplicator?
     private let extraHooks: @Sendable (MachineContext) -> [any MachineHook]
     private let workers = Mutex<[MachineID: MachineAccess]>([:])
+    private let sleepers = SleeperRotation()
     private let unreadable = Mutex<[SetAside]>([])
 
     /// Creates an agent. It does nothing before ``run()``.
@@ -150,7 +151,7 @@ package final class NodeAgent: Sendable {
             group.addTask { try await self.pools.run() }
             group.addTask { try await self.backups.run() }
             group.addTask { try await self.stackForks.run { self.dataChanged([.vm, .volume]) } }
-            group.addTask { await self.services.sleep.run() }
+            group.addTask { await self.services.sleep.run(reconcile: self.reconcileIfResting) }
             group.addTask { try await self.services.diskCopies.cleanUp(after: interruptedCopies) }
             group.addTask { await self.services.bootTemplates.run() }
             group.addTask { try await self.services.defaultTemplates.run() }
@@ -188,12 +189,14 @@ package final class NodeAgent: Sendable {
                     }
                     hasSwept = true
                     listing.items.forEach(services.seating.observe)
+                    listing.items.forEach(sleepers.observe)
                     wake(listing.items, &group)
                     listing.items.forEach(backups.observe)
                 case .updated(let machine):
                     if machine.spec.task == nil { services.recorder.note(.vm, machine.metadata.id) }
                     backups.observe(machine)
                     services.seating.observe(machine)
+                    sleepers.observe(machine)
                     await networks.changed(machine)
                     let vm = serve(machine.metadata.id, &group)
                     vm.store.expire()
@@ -202,6 +205,7 @@ package final class NodeAgent: Sendable {
                 case .removed(let id):
                     services.recorder.note(.vm, id)
                     services.seating.forget(id)
+                    sleepers.forget(id)
                     await networks.removed(id)
                     workersChanged.notify()
                     worker(id)?.vm.store.expire()
@@ -421,8 +425,11 @@ package final class NodeAgent: Sendable {
     private func resync() async throws {
         while true {
             try await node.clock.sleep(node.settings.resyncInterval)
-            dataChanged(DataKind.allCases)
-            try await wakeGradually(allWorkers.map(\.vm).filter(\.slot.state.isResting))
+            let omitted = sleepers.nextRound()
+            let data = omitted.flatMap { ["\($0.key)"] + $0.value.map(\.description) }
+            services.recorder.note(all: DataKind.allCases, except: Set(data))
+            wakeActive()
+            try await wakeGradually(allWorkers.map(\.vm).filter { omitted[$0.id] == nil && $0.slot.state.isResting })
             guard services.host.peers != nil else { continue }
             do { try await forgetFinishedRuns() } catch let error as CoveyError {
                 node.logger.warning("cannot remove finished runs", metadata: ["error": "\(error)"])

@@ -10,6 +10,8 @@ final class InventoryRecorder: Sendable {
         let kind: DataKind
         /// Nil is all of the kind.
         let id: String?
+        /// The ids that a request for all of the kind omits.
+        var omitted: Set<String> = []
     }
 
     private let inventory: NodeInventory
@@ -27,7 +29,9 @@ final class InventoryRecorder: Sendable {
     func note<Subject>(_ kind: DataKind, _ id: Identifier<Subject>) { add(Request(kind: kind, id: "\(id)")) }
 
     /// The same for any data of some kinds.
-    func note(all kinds: [DataKind]) { for kind in kinds { add(Request(kind: kind, id: nil)) } }
+    func note(all kinds: [DataKind], except omitted: Set<String> = []) {
+        for kind in kinds { add(Request(kind: kind, id: nil, omitted: omitted)) }
+    }
 
     private func add(_ request: Request) {
         requests.withLock { _ = $0.insert(request) }
@@ -43,8 +47,8 @@ final class InventoryRecorder: Sendable {
                 return requests
             }
             for kind in DataKind.allCases where kind != .replica {
-                let ids = batch.filter { $0.kind == kind }.map(\.id)
-                do { if !ids.isEmpty { try await node.overOutages { try await refresh(kind, ids) } } } catch {
+                let asked = batch.filter { $0.kind == kind }
+                do { if !asked.isEmpty { try await node.overOutages { try await refresh(kind, asked) } } } catch {
                     try Task.checkCancellation()
                     node.logger.warning("cannot update the inventory", metadata: ["error": "\(error)"])
                 }
@@ -52,8 +56,9 @@ final class InventoryRecorder: Sendable {
         }
     }
 
-    private func refresh(_ kind: DataKind, _ requested: [String?]) async throws {
-        var ids = Set(requested.compactMap(\.self))
+    private func refresh(_ kind: DataKind, _ requested: Set<Request>) async throws {
+        var ids = Set(requested.compactMap(\.id))
+        let forAll = requested.filter { $0.id == nil }
         var present: Set<String>?
         func here() async throws -> Set<String> {
             if let present { return present }
@@ -61,13 +66,13 @@ final class InventoryRecorder: Sendable {
             present = Set((try await inventory.entries(kind) + replicas).map(\.id))
             return present ?? []
         }
-        if requested.contains(nil) {
+        if !forAll.isEmpty {
             if isInCluster, kind == .image || kind == .kernel {
                 let artifacts = try await inventory.entries(.image) + inventory.entries(.kernel)
                 try await repositories.inventories.publish(artifacts: Set(artifacts.map(\.id)), of: node.id)
             }
-            ids.formUnion(try await here())
-            ids.formUnion(try await node.pool.run { [node] in try node.notes.ids(kind) })
+            let all = try await here().union(node.pool.run { [node] in try node.notes.ids(kind) })
+            for request in forAll { ids.formUnion(all.subtracting(request.omitted)) }
         }
         for id in ids.sorted().compactMap({ MachineID($0) }) {
             let record: Record?

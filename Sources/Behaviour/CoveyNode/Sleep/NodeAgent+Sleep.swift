@@ -17,19 +17,30 @@ extension NodeAgent {
         machine.spec.maySleep ? try await visiting(machine, body) : try await body()
     }
 
+    /// Has a VM without a worker read its record, since the next resync may omit it and a watch may lose an event.
+    @Sendable func reconcileIfResting(_ id: MachineID) {
+        guard let vm = worker(id)?.vm, vm.slot.state.isResting else { return }
+        vm.store.expire()
+        vm.post(Reconcile())
+    }
+
     /// Returns when the worker has called the suspend off, or has begun the next run.
     private func wake(_ machine: VirtualMachine) async throws {
         let vm = try await runningWorker(machine.metadata.id).vm
+        if !machine.spec.isAsleep { reconcileIfResting(vm.id) }
         let name = machine.metadata.name
         let limit = node.settings.readyLimit + machine.saveLimit
-        _ = try await vm.slot.changes.wait(limit, "waking vm \(name)", clock: WorkClock()) { [services] () -> Bool? in
+        _ = try await vm.slot.changes.wait(limit, "waking vm \(name)", clock: WorkClock()) { [self] () -> Bool? in
             let now = try await services.machines.get(vm.id)
             guard now.spec.hold == nil else { return true }
             guard now.spec.isAsleep else {
                 return now.spec.wanted != .running || now.status.observedStart >= now.spec.startRequest ? true : nil
             }
             // A suspend that a user has asked for is not called off.
-            if now.spec.sleeps || now.status.isDown { try await services.sleep.wake(now) }
+            if now.spec.sleeps || now.status.isDown {
+                try await services.sleep.wake(now)
+                reconcileIfResting(vm.id)
+            }
             return nil
         }
     }

@@ -22,11 +22,13 @@ final class SleepController: Sendable {
     }
 
     /// Runs until it is cancelled.
-    func run() async {
+    ///
+    /// - Parameter reconcile: Is called for a VM that a connection waits for, once its record says that it is to run.
+    func run(reconcile: @escaping @Sendable (MachineID) -> Void) async {
         guard let traffic else { return }
         await withDiscardingTaskGroup { group in
             for await request in traffic.wakeRequests where requests.withLock({ $0.insert(request).inserted }) {
-                group.addTask { await self.handle(request) }
+                group.addTask { await self.handle(request, reconcile) }
             }
         }
     }
@@ -73,11 +75,12 @@ final class SleepController: Sendable {
     }
 
     /// After a failure, the client's next segment asks again.
-    private func handle(_ request: WakeRequest) async {
+    private func handle(_ request: WakeRequest, _ reconcile: (MachineID) -> Void) async {
         defer { requests.withLock { _ = $0.remove(request) } }
         do {
-            guard let machine = try await ifFound({ try await machines.get(request.machine) }), machine.spec.isAsleep
-            else { return }
+            guard let machine = try await ifFound({ try await machines.get(request.machine) }) else { return }
+            if machine.spec.wanted == .running { reconcile(request.machine) }
+            guard machine.spec.isAsleep else { return }
             // The members of a stack are not suspended at the same instant.
             if request.sender != .routed,
                 try await peers(of: machine).contains(where: { $0.spec.sleeps && $0.asSenders.contains(request.sender) }
@@ -86,6 +89,7 @@ final class SleepController: Sendable {
                 return
             }
             try await wake(machine)
+            reconcile(request.machine)
         } catch {
             node.logger.warning("cannot wake a VM", metadata: ["vm": "\(request.machine)", "error": "\(error)"])
         }
