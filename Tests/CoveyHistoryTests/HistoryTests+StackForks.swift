@@ -162,6 +162,50 @@ extension HistoryTests {
         }
     }
 
+    @Test("neither the removal of a stack nor its TTL deletes what was not its own")
+    func removalScope() async throws {
+        func file(_ stack: String, machine: String, volume: String) -> String {
+            """
+            stack: \(stack)
+            volumes:
+              \(volume): { size: 16M }
+            machines:
+              \(machine): { image: img, memory: 128M, disk: 32M, volumes: ["\(volume):/data"] }
+            """
+        }
+        try await Scenario.with(networks: true) { scenario in
+            try await scenario.covey("volume create data --size 16M --node c")
+            try await scenario.covey("volume create old --size 16M")
+            try await scenario.covey("vm create --name other \(Scenario.size) --node a img")
+            try await scenario.covey("service create --name web \(Scenario.size) --replicas 0 img")
+            try await scenario.apply(file("shop", machine: "db", volume: "data"))
+            try await scenario.covey("stack fork shop --as pr --ttl 1h")
+            for line in ["vm set other", "service update web"] {
+                #expect(try await scenario.covey("\(line) --label covey.stack=pr", exits: 4).contains("has a TTL"))
+            }
+            try await scenario.covey("stack set pr --ttl none")
+            #expect(try await scenario.attempt("vm set other --label covey.stack=pr").error.contains("a copy of shop"))
+            try await scenario.apply(file("pr", machine: "pr-new", volume: "old"))
+            try await scenario.covey("stack set pr --ttl 10s")
+            try await scenario.until("the copy is gone") { _ in try await !scenario.covey("stack ls -q").contains("pr")
+            }
+            #expect(try await scenario.records.volumes.map(\.metadata.name).sorted() == ["data", "old"])
+
+            try await scenario.powerOff("c")
+            #expect(try await scenario.attempt("stack rm shop --volumes").code != 0)
+            #expect(
+                try await scenario.covey("vm set other --label covey.stack=shop", exits: 4).contains("being removed"))
+            try await scenario.covey("service create --name shop \(Scenario.size) --replicas 0 img")
+            try await scenario.covey("network create late --label covey.stack=shop")
+            try await scenario.powerOn("c")
+            try await scenario.until("the stack is gone") { $0.volumes.map(\.metadata.name) == ["old"] }
+            try await scenario.fleet.pass(.seconds(10))
+            #expect(try await scenario.records.machines.map(\.metadata.name) == ["other"])
+            #expect(try await scenario.records.services.map(\.metadata.name).sorted() == ["shop", "web"])
+            #expect(try await scenario.covey("network ls -q").contains("late"))
+        }
+    }
+
     @Test("a fork whose host loses its power at any point leaves a whole copy, or nothing")
     func interruptedFork() async throws {
         let isSoak = getenv("COVEY_SOAK") != nil

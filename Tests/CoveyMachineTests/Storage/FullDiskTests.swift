@@ -8,20 +8,19 @@ struct FullDiskTests {
     /// Each deleting verb with its arguments, in an order in which they succeed.
     private static let deletions: KeyValuePairs<String, [String]> = [
         "rm": ["-f", "chatty"], "pool rm": ["warm"], "snapshot rm": ["saved"], "task rm": ["done"],
-        "vm rm": ["-f", "writer"], "vm prune": ["--force"], "volume rm": ["data"], "image rm": ["copy"],
+        "stack rm": ["app", "--volumes"], "vm rm": ["-f", "writer"], "vm prune": ["--force"], "volume rm": ["data"],
+        "image rm": ["copy"],
         "image prune": [], "network rm": ["lan"], "token rm": ["key"], "role rm": ["few"], "tenant rm": ["team"],
         "secret rm": ["api"], "service rm": ["shop"], "kernel rm": [],
     ]
     /// Deleting verbs that free nothing on a single host's disk.
     private static let elsewhere = ["cluster token rm", "node rm", "context rm", "backup rm", "backup store rm"]
-    /// Deleting verbs that free space, and are not tried on a full disk yet.
-    private static let untried = ["stack rm"]
 
     @Test("every deleting verb is tried on a full disk")
     func table() throws {
         let headings = try readText("\(Programs.checkout)/docs/reference/cli.md").split(separator: "\n")
         let verbs = headings.compactMap { $0.wholeMatch(of: /#+ covey ((?:.+ )?(?:rm|prune))/).map { String($0.1) } }
-        #expect(Set(verbs) == Set(Self.deletions.map(\.key) + Self.elsewhere + Self.untried))
+        #expect(Set(verbs) == Set(Self.deletions.map(\.key) + Self.elsewhere))
     }
 
     @Test("VMs name it and lose nothing, the daemon starts on it, deletions work, and freed space returns")
@@ -63,7 +62,8 @@ struct FullDiskTests {
             "snapshot create chatty saved", "pool create warm --from saved --size 1",
             "task run --name done --snapshot saved -- true", "vm create --name stopped --no-start busybox",
             "image register copy \(host.folder)/tree --init none --cmd /bin/sh",
-            "service create --name shop --replicas 0 busybox",
+            "service create --name shop --replicas 0 busybox", "volume create parts --size 16M --label covey.stack=app",
+            "vm create --name member --no-start --label covey.stack=app --volume parts:/parts busybox",
         ]
         for command in commands {
             let outcome = try await host.run(command.split(separator: " ").map(String.init), limit: .seconds(180))

@@ -56,6 +56,11 @@ package struct MachineChange: Hashable, Sendable {
     /// Whether nothing is changed.
     package var isEmpty: Bool { self == MachineChange() }
 
+    /// The labels that it leaves a VM with.
+    package func labels(after old: [String: String]) -> [String: String] {
+        old.filter { !removedLabels.contains($0.key) }.merging(labels) { $1 }
+    }
+
     /// Applies it.
     ///
     /// - Parameters:
@@ -86,8 +91,7 @@ package struct MachineChange: Hashable, Sendable {
         }
         assignValues(to: &machine.spec)
         try machine.spec.checkSecrets()
-        for key in removedLabels { machine.metadata.labels[key] = nil }
-        machine.metadata.labels.merge(labels) { $1 }
+        machine.metadata.labels = labels(after: machine.metadata.labels)
         try life.apply(to: &machine.spec)
         if driver != nil { try machine.spec.checkAvailability() }
         guard let protected else { return }

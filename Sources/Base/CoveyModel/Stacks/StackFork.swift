@@ -9,6 +9,8 @@ package struct StackFork: Hashable, Codable, Sendable {
     package var expiresAt: Timestamp?
     /// What its originals have, and it must never get.
     package var boundary = StackBoundary()
+    /// The names of the VMs that the fork creates.
+    package var machines: Set<String> = []
 
     package init(of original: String, requestID: String) {
         self.original = original
@@ -65,12 +67,14 @@ extension SharedFolder {
     }
 }
 
-/// The request to remove a stack.
+/// The request to remove a stack. It lists what it removes, so whatever joins the stack afterwards stays.
 package struct StackRemoval: Hashable, Codable, Sendable {
     /// The name of its VMs' ``DeletionReason``.
     package var reason: String
-    /// The volumes that go with it.
+    package var machines: Set<MachineID> = []
+    package var services: Set<ServiceID> = []
     package var volumes: Set<VolumeID> = []
+    package var networks: Set<NetworkID> = []
 
     package init(because reason: DeletionReason) { self.reason = reason.rawValue }
 }
@@ -122,6 +126,15 @@ extension StackRecord {
         throw CoveyError(
             .conflict, "stack \(metadata.name) \(unfinished)", remedy: "try again when that has finished",
             resource: ResourceReference("stack", metadata.name), retryable: true)
+    }
+
+    /// Checks that an existing VM or service may join it. Errors: ``ErrorCode/conflict`` if a TTL would then delete it.
+    package func checkJoin() throws(CoveyError) {
+        guard spec.fork?.expiresAt != nil else { return }
+        throw CoveyError(
+            .conflict, "stack \(metadata.name) has a TTL, which would delete an existing VM or service that joins it",
+            remedy: "remove the TTL first: covey stack set \(metadata.name) --ttl none",
+            resource: ResourceReference("stack", metadata.name))
     }
 
     /// Keeps a new or changed VM of a copy from its original. Errors: ``ErrorCode/denied``, ``ErrorCode/conflict``.

@@ -46,9 +46,13 @@ struct StackRemover: Sendable {
         guard let fork = record.spec.fork, let end = fork.deadline ?? fork.expiresAt else { return Self.resync }
         guard end <= now() else { return min(end.since(now()), Self.longestWait) }
         let isExpired = fork.deadline == nil
+        let name = record.metadata.name
+        let tenant = try Tenant(record.metadata.tenant)
+        // A stack file may name what was there before the copy, and nobody has given that a TTL.
+        let belongings =
+            isExpired ? try await stacks.belongings(of: name, in: tenant, labeledOnly: true) : StackBelongings()
         try await stacks.requestRemoval(
-            of: record.metadata.name, in: Tenant(record.metadata.tenant),
-            because: isExpired ? .expired : .failedCreation, volumes: isExpired
+            of: name, in: tenant, with: belongings, because: isExpired ? .expired : .failedCreation
         ) { $0.spec.fork == fork }
         return Self.longestWait
     }

@@ -3,46 +3,53 @@ package import CoveyModel
 /// What is removed with a stack. Unlike ``StackMembers``, it has nothing that the stack only uses.
 package struct StackBelongings: Sendable {
     /// Without the replicas of its services.
-    package var machines: [VirtualMachine]
-    package var services: [ReplicatedService]
-    package var volumes: [Volume]
-    package var networks: [Network]
+    package var machines: [VirtualMachine] = []
+    package var services: [ReplicatedService] = []
+    package var volumes: [Volume] = []
+    package var networks: [Network] = []
+
+    package init() {}
 
     package var isEmpty: Bool { machines.isEmpty && services.isEmpty && volumes.isEmpty && networks.isEmpty }
 }
 
 /// The removal of a stack is stored in its record, and the leader carries it out.
 extension Stacks {
-    package func belongings(of name: String, in tenant: Tenant) async throws -> StackBelongings {
+    /// - Parameter labeledOnly: Omits what belongs to the stack only by its name, or by a name in the stack's file.
+    package func belongings(of name: String, in tenant: Tenant, labeledOnly: Bool = false) async throws
+        -> StackBelongings
+    {
         let declaration = try await record(tenant, name)?.spec.declaration ?? StackDeclaration()
         func belongs<Subject>(_ metadata: Metadata<Subject>, isDeclared: Bool) -> Bool {
-            metadata.labels.stackName.map { $0 == name } ?? isDeclared
+            metadata.labels.stackName.map { $0 == name } ?? (isDeclared && !labeledOnly)
         }
-        let machines = try await Machines(core).list(tenant).items.filter {
+        var found = StackBelongings()
+        found.machines = try await Machines(core).list(tenant).items.filter {
             $0.spec.service == nil && belongs($0.metadata, isDeclared: declaration.workloads[$0.metadata.name] != nil)
         }
-        let services = try await Services(core: core).list(tenant).items.filter {
+        found.services = try await Services(core: core).list(tenant).items.filter {
             belongs($0.metadata, isDeclared: declaration.workloads[$0.metadata.name] != nil || $0.metadata.name == name)
         }
-        let anonymous = machines.flatMap(\.spec.declaredVolumes).filter(\.anonymous).map(\.volume)
-        let own = Set(declaration.volumes + anonymous + services.flatMap(\.status.volumes))
-        let volumes = try await Volumes(core).list(tenant).items.filter {
-            belongs($0.metadata, isDeclared: own.contains($0.metadata.name))
+        let anonymous = found.machines.flatMap(\.spec.declaredVolumes).filter(\.anonymous).map(\.volume)
+        let declared = Set(declaration.volumes + found.services.flatMap(\.status.volumes))
+        found.volumes = try await Volumes(core).list(tenant).items.filter {
+            belongs($0.metadata, isDeclared: declared.contains($0.metadata.name))
+                || $0.metadata.labels.stackName == nil && anonymous.contains($0.metadata.name)
         }
-        let networks = try await Networks(core).list(tenant).items.filter { belongs($0.metadata, isDeclared: false) }
-        return StackBelongings(machines: machines, services: services, volumes: volumes, networks: networks)
+        found.networks = try await Networks(core).list(tenant).items.filter { belongs($0.metadata, isDeclared: false) }
+        return found
     }
 
+    /// Requests the removal of a stack's record, of `belongings`, and of all that an unfinished fork has created.
     /// Returns false, and changes nothing, if the record no longer satisfies `condition`.
     ///
     /// - Throws: ``ErrorCode/conflict`` if a VM is protected.
     @discardableResult
     package func requestRemoval(
-        of name: String, in tenant: Tenant, because reason: DeletionReason, volumes: Bool,
-        if condition: (StackRecord) -> Bool = { _ in true }
+        of name: String, in tenant: Tenant, with belongings: StackBelongings = StackBelongings(),
+        because reason: DeletionReason, if condition: (StackRecord) -> Bool = { _ in true }
     ) async throws -> Bool {
-        let belongings = try await belongings(of: name, in: tenant)
-        if reason != .failedCreation, let kept = belongings.machines.first(where: \.spec.isProtected)?.metadata.name {
+        if let kept = belongings.machines.first(where: \.spec.isProtected)?.metadata.name {
             throw CoveyError(
                 .conflict, "vm \(kept) of stack \(name) is protected against deletion",
                 remedy: "remove the protection first: covey vm protect --off \(kept)",
@@ -54,7 +61,10 @@ extension Stacks {
             isRequested = condition(record)
             guard isRequested else { return }
             var removal = record.spec.removal ?? StackRemoval(because: reason)
-            if volumes { removal.volumes.formUnion(belongings.volumes.map(\.metadata.id)) }
+            removal.machines.formUnion(belongings.machines.map(\.metadata.id))
+            removal.services.formUnion(belongings.services.map(\.metadata.id))
+            removal.volumes.formUnion(belongings.volumes.map(\.metadata.id))
+            removal.networks.formUnion(belongings.networks.map(\.metadata.id))
             record.spec.removal = removal
         }
         return isRequested
@@ -68,12 +78,12 @@ extension Stacks {
         let tenant = try Tenant(record.metadata.tenant)
         let isUnfinished = record.spec.fork?.deadline != nil
         let isCopying = isUnfinished ? try await cancelShares(of: record, from: local) : false
-        let belongings = try await belongings(of: record.metadata.name, in: tenant)
+        let belongings = try await remains(of: record, removal)
         let isGone = try await removeWorkloads(belongings, removal, kills: isUnfinished)
         guard isGone, !isCopying else { return false }
-        // What an unfinished fork has made has no data of its own.
-        let partial = isUnfinished ? belongings.volumes.filter(\.spec.isForked).map(\.metadata.id) : []
-        guard try await removeVolumes(removal.volumes.union(partial), from: local) else { return false }
+        // A volume that is anonymous or a replica's no longer belongs to the stack once its VM is gone.
+        let volumes = removal.volumes.union(belongings.volumes.map(\.metadata.id))
+        guard try await removeVolumes(volumes, from: local) else { return false }
         for network in belongings.networks {
             _ = try await unlessInUse {
                 try await Networks(core).remove(
@@ -85,6 +95,21 @@ extension Stacks {
                 if loaded.record.spec.removal != removal { throw CoveyError(.conflict, "more is to be removed") }
             }
         }
+    }
+
+    /// What a removal has yet to remove. An unfinished fork may still create records after the request.
+    private func remains(of record: StackRecord, _ removal: StackRemoval) async throws -> StackBelongings {
+        let unfinished = record.spec.fork?.deadline == nil ? nil : record.spec.fork
+        var remains = try await belongings(of: record.metadata.name, in: Tenant(record.metadata.tenant))
+        remains.machines = remains.machines.filter {
+            removal.machines.contains($0.metadata.id) || unfinished?.machines.contains($0.metadata.name) == true
+        }
+        remains.services = remains.services.filter { removal.services.contains($0.metadata.id) }
+        remains.volumes = remains.volumes.filter {
+            removal.volumes.contains($0.metadata.id) || unfinished != nil && $0.spec.isForked
+        }
+        remains.networks = remains.networks.filter { removal.networks.contains($0.metadata.id) || unfinished != nil }
+        return remains
     }
 
     /// Returns whether a node is still working on one.

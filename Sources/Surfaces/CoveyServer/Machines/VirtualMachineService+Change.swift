@@ -65,7 +65,8 @@ extension VirtualMachineService {
             let planned = plan(machine, wanted)
             if planned.refusal != nil { return mutation(wanted, planned) }
         }
-        let stack = try await context.stackRecord(of: machine.metadata.labels, in: tenant)
+        let labels = machine.metadata.labels
+        let stacks = try await context.stackRecords(from: labels, to: wish.labels(after: labels), in: tenant)
         let changed = try await context.repositories.machines.change(
             machine.metadata.id, expected: expected,
             requestID: context.requestID(request.requestID), parameters: asked, dryRun: request.dryRun
@@ -81,7 +82,7 @@ extension VirtualMachineService {
             try validation.check(labels: current.metadata.labels)
             try validation.check(environment: current.spec.environment)
             if wish.life.idle != nil { try current.checkIdle() } else { try current.spec.checkIdle() }
-            try stack?.confine(&current.spec)
+            for stack in stacks { try stack.confine(&current.spec) }
             if let drivers { try validation.check(newDriverOf: current.spec, facts: drivers) }
             if let refusal = plan(old, current).refusal { throw refusal }
         }

@@ -58,6 +58,8 @@ struct TemplateResolution {
         }
         if !change.machine.isEmpty { try await apply(change.machine, to: &machine) }
         try context.validation.check(labels: machine.metadata.labels)
+        let stacks = try await context.stackRecords(from: old.metadata.labels, to: machine.metadata.labels, in: tenant)
+        for stack in stacks { try stack.confine(&machine.spec) }
         guard machine.spec != old.spec else { return machine }
         try await context.validation(on: nil).check(machine.spec)
         try Caller.acting.check(creating: machine.spec, in: tenant)

@@ -15,6 +15,7 @@ struct StackForking: Sendable {
     func run() async throws -> StackForkReport {
         var fork = StackFork(of: plan.original.name, requestID: requestID)
         fork.boundary = plan.boundary
+        fork.machines = Set(plan.members.map(\.name))
         let copy = try await repositories.stacks.beginFork(fork, as: plan.options.name, in: plan.tenant)
         do {
             try await withThrowingTaskGroup(of: Void.self) { group in
@@ -148,7 +149,7 @@ struct StackForking: Sendable {
     private func remove(_ copy: StackRecord) async throws {
         let name = copy.metadata.name
         try await repositories.stacks.requestRemoval(
-            of: name, in: plan.tenant, because: .failedCreation, volumes: false
+            of: name, in: plan.tenant, because: .failedCreation
         ) { $0.spec.fork?.requestID == requestID && $0.spec.fork?.deadline != nil }
         guard try await silentNode() == nil else { return }
         try await context.waitForRemoval(ofStack: name, in: plan.tenant, within: .seconds(60))

@@ -58,24 +58,25 @@ extension StackService {
         let name = request.name
         try Names.check(name, kind: "stack")
         try await context.repositories.nodes.require(.stackForks)
-        let belongings = try await stacks.belongings(of: name, in: tenant)
+        var belongings = try await stacks.belongings(of: name, in: tenant)
         guard try await stacks.record(tenant, name)?.isNeeded == true || !belongings.isEmpty else {
             throw CoveyError.notFound("stack", name, remedy: "list them with covey stack ls")
         }
+        if !request.volumes { belongings.volumes = [] }
         let needs: [(Permission, Bool)] = [
             (Permission(.service, .delete), !belongings.services.isEmpty),
             (Permission(.network, .delete), !belongings.networks.isEmpty),
-            (Permission(.volume, .delete), request.volumes && !belongings.volumes.isEmpty),
+            (Permission(.volume, .delete), !belongings.volumes.isEmpty),
         ]
         for (permission, isNeeded) in needs where isNeeded {
             try Caller.acting.require(permission, in: tenant, for: "removing stack \(name)")
         }
         // A program may write what it has in memory only when it is stopped.
-        let removed = Set(request.volumes ? belongings.volumes.map(\.metadata.id) : [])
+        let removed = Set(belongings.volumes.map(\.metadata.id))
         for machine in belongings.machines where !removed.isSuperset(of: machine.spec.volumeIDs) {
             _ = try await ifFound { try await context.awake(machine) }
         }
-        try await stacks.requestRemoval(of: name, in: tenant, because: .requested, volumes: request.volumes)
+        try await stacks.requestRemoval(of: name, in: tenant, with: belongings, because: .requested)
         try await context.waitForRemoval(ofStack: name, in: tenant)
         return Covey_V1_DeleteStackResponse()
     }

@@ -74,6 +74,18 @@ extension ServiceContext {
         return try await repositories.stacks.record(tenant, name)
     }
 
+    /// The records of the stacks that a VM or a service is in before and after a change of its labels.
+    ///
+    /// - Throws: As ``StackRecord/checkJoin()``.
+    func stackRecords(from old: [String: String], to new: [String: String], in tenant: Tenant) async throws
+        -> [StackRecord]
+    {
+        let current = try await stackRecord(of: old, in: tenant)
+        let joined = new.stackName == old.stackName ? nil : try await stackRecord(of: new, in: tenant)
+        try joined?.checkJoin()
+        return [current, joined].compactMap(\.self)
+    }
+
     /// A stack by its name in a request, for a call that copies its disks.
     func stack(_ name: String, in tenant: Tenant, mayBeEmpty: Bool = false) async throws -> StackMembers {
         guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a stack") }
