@@ -70,11 +70,12 @@ import Testing
         }
     }
 
-    @Test("a delete needs no permission to read")
+    @Test("a delete needs no permission to read; without it, a retry cannot tell a lost response from a wrong name")
     func withoutRead() async throws {
         try await TestServer.with { test in
             try await test.addVolume()
-            #expect(await failure { try await delete(on: test, loss: disconnect, mayRead: false) }?.code == .notFound)
+            let error = await failure { try await delete(on: test, loss: disconnect, mayRead: false) }
+            #expect(error?.code == .outcomeUnknown)
             #expect(try await test.repositories.volumes.list().items.isEmpty)
         }
     }

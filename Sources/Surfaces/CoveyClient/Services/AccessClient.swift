@@ -98,8 +98,16 @@ package struct AccessClient: Sendable {
 
     /// Revokes a token by its name or id.
     package func deleteToken(_ name: String) async throws -> APIToken {
-        let request = Covey_V1_DeleteTokenRequest.with { ($0.tenant, $0.name) = (client.namedTenant, name) }
-        return try APIToken(try await client.repeatable { try await tokens.delete(request, options: client.options) })
+        let wanted: String = (try? APITokenText(name))?.id ?? name
+        return try await client.deleting(name, id: { (token: APIToken) in token.metadata.id ?? name }) { reference in
+            let request: Covey_V1_DeleteTokenRequest = .with {
+                $0.tenant = client.namedTenant
+                $0.name = reference
+            }
+            return try APIToken(try await tokens.delete(request, options: client.options))
+        } readFirst: {
+            try await listTokens().existing { $0.metadata.name == wanted || $0.metadata.id == wanted }
+        }
     }
 
     /// Creates a role.
@@ -122,7 +130,11 @@ package struct AccessClient: Sendable {
     /// Deletes a role that nobody has.
     package func deleteRole(_ name: String) async throws -> Role {
         let request = Covey_V1_DeleteRoleRequest.with { ($0.tenant, $0.name) = (client.namedTenant, name) }
-        return try Role(try await client.repeatable { try await roles.delete(request, options: client.options) })
+        return try await client.deleting(name, id: \Role.metadata.name) { _ in
+            try Role(try await roles.delete(request, options: client.options))
+        } readFirst: {
+            try await listRoles().existing { $0.metadata.name == name }
+        }
     }
 
     /// Gives a user or group a role, or takes it away.

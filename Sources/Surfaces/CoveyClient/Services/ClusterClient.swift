@@ -30,11 +30,27 @@ package struct ClusterClient: ServiceClient {
         _ = try await client.repeatable { try await rpc.leave(.init(), options: client.longOptions) }
     }
 
-    /// Removes another node. `force` confirms that its host is off. Returns what was lost with it.
+    /// Removes another node. `force` confirms that its host is off. Returns what was lost with it, or nil if the
+    /// response with that list did not arrive.
     @discardableResult
-    package func removeNode(_ name: String, force: Bool) async throws -> [String] {
-        let request = Covey_V1_RemoveNodeRequest.with { ($0.name, $0.force) = (name, force) }
-        return try await client.repeatable { try await rpc.removeNode(request, options: client.longOptions) }.lost
+    package func removeNode(_ name: String, force: Bool) async throws -> [String]? {
+        struct Removal: Sendable {
+            let reference: String
+            var lost: [String]?
+        }
+        let removal: Removal = try await client.deleting(name, id: \Removal.reference) { reference in
+            let request: Covey_V1_RemoveNodeRequest = .with {
+                $0.name = reference
+                $0.force = force
+            }
+            return Removal(
+                reference: reference, lost: try await rpc.removeNode(request, options: client.longOptions).lost)
+        } readFirst: {
+            let nodes: [Node] = try await client.nodes.list()
+            let node: Node = try nodes.existing { $0.metadata.name == name || "\($0.metadata.id)" == name }
+            return Removal(reference: "\(node.metadata.id)", lost: force ? nil : [])
+        }
+        return removal.lost
     }
 
     /// Suspends fencing and failover for a time; zero ends a hold.
@@ -81,6 +97,11 @@ package struct ClusterClient: ServiceClient {
 
     /// Revokes a join token.
     package func deleteJoinToken(_ id: String) async throws {
-        _ = try await client.repeatable { try await rpc.deleteToken(.with { $0.id = id }, options: options) }
+        _ = try await client.deleting(id, id: \String.self) { _ in
+            _ = try await rpc.deleteToken(.with { $0.id = id }, options: options)
+            return id
+        } readFirst: {
+            try await listJoinTokens().existing { $0.id == id }.id
+        }
     }
 }

@@ -46,7 +46,13 @@ package struct TenantClient: ServiceClient {
 
     /// Deletes a tenant that has no resources.
     package func delete(_ name: String) async throws {
-        _ = try await client.repeatable { try await rpc.delete(.with { $0.name = name }, options: options) }
+        _ = try await client.deleting(name, id: \String.self) { _ in
+            _ = try await rpc.delete(.with { $0.name = name }, options: options)
+            return name
+        } readFirst: {
+            _ = try await get(of: name)
+            return name
+        }
     }
 
     /// Sets some of a tenant's limits, and removes others.
