@@ -53,6 +53,27 @@ struct AddressesTests {
             error?.message.contains("has 12 addresses for VMs: 12 are in use") == true, "\(error?.message ?? "")")
     }
 
+    @Test("a nearly full network is read whole once, and an address that another node has taken since is skipped")
+    func nearlyFull() async throws {
+        let store = CountingStore(MemoryStore())
+        let fixture = try await Fixture(over: store)
+        try await fixture.network("full", "10.90.0.0/24")
+        for number in 2...241 { try await fixture.machine("old-\(number)", on: ["full:ip=10.90.0.\(number)"]) }
+        var scans = 0
+        var free = Array(242...253)
+        for number in 0..<6 {
+            _ = store.take()
+            let address = try await fixture.machine("new-\(number)", on: ["full"]).spec.networks[0].address
+            free.removeAll { "10.90.0.\($0)" == address?.description }
+            if store.take().listed >= 240 { scans += 1 }
+        }
+        #expect(scans == 1 && free.count == 6)
+        for place in free.dropFirst() { try await fixture.machine("at-\(place)", on: ["full:ip=10.90.0.\(place)"]) }
+        let last = try await fixture.machine("last", on: ["full"])
+        #expect(last.spec.networks[0].address?.description == "10.90.0.\(free[0])")
+        #expect(try await refusal { try await fixture.machine("more", on: ["full"]) }?.code == .exhausted)
+    }
+
     @Test("an address is freed with its machine, rests for a minute, and is given again then")
     func rest() async throws {
         let fixture = try await Fixture()

@@ -23,6 +23,7 @@ final class RepositoryCore: Sendable {
     let recent: RecentEntries
     let viewWrites: ViewWrites
     let commonFeatures: CommonFeatures
+    let freeAddresses: FreeAddresses
 
     private static let attempts = 32
     private static let unknownOutcomes = 5
@@ -34,6 +35,7 @@ final class RepositoryCore: Sendable {
         recent = other?.recent ?? RecentEntries(limit: 512 << 10)
         viewWrites = other?.viewWrites ?? ViewWrites()
         commonFeatures = other?.commonFeatures ?? CommonFeatures()
+        freeAddresses = other?.freeAddresses ?? FreeAddresses()
         self.store = other == nil ? RecordingStore(base: store, recent: recent, viewWrites: viewWrites) : store
         self.ids = ids
         self.now = now

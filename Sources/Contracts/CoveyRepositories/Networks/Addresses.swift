@@ -128,6 +128,11 @@ struct Addresses: Sendable {
             try await takeChosen(.v4(address), taking, &draft)
             return address
         }
+        if let hint = core.freeAddresses.next(of: taking.id),
+            case .free(let rest) = try await states([.v4(hint)], taking, draft)[0]
+        {
+            return try add(hint, rest, taking, &draft)
+        }
         let span = taking.plan.machines
         let start = span.place(core.ids.randomBits())
         let near = (0..<UInt32(min(span.count, 24))).map { span.place(UInt64(start - span.lowerBound + $0)) }
@@ -137,7 +142,14 @@ struct Addresses: Sendable {
                 return try add(taking.plan.address(at: place), rest, taking, &draft)
             }
         }
-        // The block is nearly full: all that is known of it tells.
+        return try await takeFromFullList(taking, from: start, &draft)
+    }
+
+    /// Reads all addresses of a nearly full network, and keeps the other free ones for the next creates.
+    private func takeFromFullList(_ taking: Taking, from start: UInt32, _ draft: inout Draft) async throws
+        -> IPv4Address
+    {
+        let span: ClosedRange<UInt32> = taking.plan.machines
         var rests: [UInt32: StoreEntry] = [:]
         let entries =
             try await core.store.list(KeySpace.addresses(taking.id)).entries
@@ -156,16 +168,19 @@ struct Addresses: Sendable {
                 resting.insert(place)
             }
         }
-        for step in 0..<UInt64(span.count) {
+        var free: [UInt32] = []
+        for step in 0..<UInt64(span.count) where free.count <= FreeAddresses.limitPerNetwork {
             let place = span.place(UInt64(start - span.lowerBound) + step)
             let address = taking.plan.address(at: place)
             if !used.contains(place), !resting.contains(place),
                 !draft.touches(KeySpace.address(taking.id, .v4(address)))
             {
-                return try add(address, rests[place], taking, &draft)
+                free.append(place)
             }
         }
-        throw taking.exhausted(used: used.count, resting: resting.count)
+        core.freeAddresses.remember(free.dropFirst().map(taking.plan.address(at:)), of: taking.id)
+        guard let place = free.first else { throw taking.exhausted(used: used.count, resting: resting.count) }
+        return try add(taking.plan.address(at: place), rests[place], taking, &draft)
     }
 
     private func add(
