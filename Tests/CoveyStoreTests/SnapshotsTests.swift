@@ -134,6 +134,16 @@ struct SnapshotsTests {
                 .standard, name: "wait-\(number)", spec: content, node: fixture.node, ttl: .seconds(30),
                 requestID: "w\(number)")
             try await fixture.machines.updateStatus(made.machine.metadata.id) { $0.phase = .paused }
+            let changes: [@Sendable (inout VirtualMachine) -> Void] = [
+                { $0.spec.environment["TOKEN"] = "mine" }, { $0.metadata.labels["covey.stack"] = "shop" },
+            ]
+            for change in changes {
+                let refusal = await code {
+                    _ = try await fixture.machines.change(
+                        made.machine.metadata.id, requestID: "c\(number)", parameters: "", change: change)
+                }
+                #expect(refusal == .conflict)
+            }
         }
         let names = try await withThrowingTaskGroup(of: String?.self) { group in
             for number in 0..<5 {

@@ -30,13 +30,26 @@ extension Machines {
     ///   - dryRun: Whether everything is checked and nothing is written.
     ///   - change: Is given the machine as it stands; of what it changes, spec and labels count.
     /// - Returns: The machine before and after; the same twice for a repeat of a request that was carried out.
+    /// - Throws: ``ErrorCode/conflict`` for a VM that would still wait in a pool, since its claimant would get the change.
     package func change(
         _ id: MachineID, expected: Revision? = nil, requestID: String, parameters: String, dryRun: Bool = false,
         change: @Sendable (inout VirtualMachine) throws -> Void
     ) async throws -> (before: VirtualMachine, after: VirtualMachine) {
         let changed = try await update(
             id, expected: expected, requestID: dryRun ? nil : requestID, kind: nil, parameters: parameters,
-            dryRun: dryRun, change: change)
+            dryRun: dryRun
+        ) { machine in
+            let before: VirtualMachine = machine
+            try change(&machine)
+            machine.leavePoolWhereTaken()
+            guard machine.spec.pool != nil, machine != before else { return }
+            let name: String = before.metadata.name
+            throw CoveyError(
+                .conflict, "vm \(name) waits in a pool, so whoever claims it would get this change",
+                remedy:
+                    "claim a VM, and change that one: covey run --pool \(before.metadata.labels[Pool.label] ?? "POOL")",
+                resource: ResourceReference("vm", name))
+        }
         return (changed.before, changed.machine)
     }
 
