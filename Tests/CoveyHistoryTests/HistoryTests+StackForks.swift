@@ -164,13 +164,13 @@ extension HistoryTests {
 
     @Test("neither the removal of a stack nor its TTL deletes what was not its own")
     func removalScope() async throws {
-        func file(_ stack: String, machine: String, volume: String) -> String {
+        func file(_ stack: String, machine: String, volume: String, network: String = "default") -> String {
             """
             stack: \(stack)
             volumes:
               \(volume): { size: 16M }
             machines:
-              \(machine): { image: img, memory: 128M, disk: 32M, volumes: ["\(volume):/data"] }
+              \(machine): { image: img, memory: 128M, disk: 32M, volumes: ["\(volume):/data"], networks: [\(network)] }
             """
         }
         try await Scenario.with(networks: true) { scenario in
@@ -185,7 +185,7 @@ extension HistoryTests {
             }
             try await scenario.covey("stack set pr --ttl none")
             #expect(try await scenario.attempt("vm set other --label covey.stack=pr").error.contains("a copy of shop"))
-            try await scenario.apply(file("pr", machine: "pr-new", volume: "old"))
+            try await scenario.apply(file("pr", machine: "pr-new", volume: "old", network: "pr-default"))
             try await scenario.covey("stack set pr --ttl 10s")
             try await scenario.until("the copy is gone") { _ in try await !scenario.covey("stack ls -q").contains("pr")
             }

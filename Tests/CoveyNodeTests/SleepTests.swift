@@ -115,7 +115,7 @@ private final class LossyStore: StoreWrapper {
             let expired = try await rig.repositories.machines.updateSpec(id) { $0.expire() }.machine
             _ = try await rig.wait(id, "suspended") { $0?.status.phase == .stopped && $0?.isPaused == true }
             try await agent.waitForNetworking(of: "\(id)", generation: expired.metadata.generation)
-            try await rig.eventually("it rests") { agent.worker(id)?.vm.slot.state.isResting == true }
+            try await rig.eventually("its VMM is gone") { agent.worker(id)?.vm.slot.presence == .some(.none) }
             store.isDeaf.store(true, ordering: .sequentiallyConsistent)
             if cause == "peer" { _ = try await rig.repositories.machines.updateSpec(id) { $0.wake(at: Rig.now()) } }
             if cause == "session" {

@@ -151,7 +151,7 @@ package final class NodeAgent: Sendable {
             group.addTask { try await self.pools.run() }
             group.addTask { try await self.backups.run() }
             group.addTask { try await self.stackForks.run { self.dataChanged([.vm, .volume]) } }
-            group.addTask { await self.services.sleep.run(reconcile: self.reconcileIfResting) }
+            group.addTask { await self.services.sleep.run(reconcile: self.reconcileIfDown) }
             group.addTask { try await self.services.diskCopies.cleanUp(after: interruptedCopies) }
             group.addTask { await self.services.bootTemplates.run() }
             group.addTask { try await self.services.defaultTemplates.run() }

@@ -17,9 +17,9 @@ extension NodeAgent {
         machine.spec.maySleep ? try await visiting(machine, body) : try await body()
     }
 
-    /// Has a VM without a worker read its record, since the next resync may omit it and a watch may lose an event.
-    @Sendable func reconcileIfResting(_ id: MachineID) {
-        guard let vm = worker(id)?.vm, vm.slot.state.isResting else { return }
+    /// Has a VM without a VMM read its record, since the next resync may omit it and a watch may lose an event.
+    @Sendable func reconcileIfDown(_ id: MachineID) {
+        guard let vm = worker(id)?.vm, vm.slot.presence == .none else { return }
         vm.store.expire()
         vm.post(Reconcile())
     }
@@ -27,7 +27,7 @@ extension NodeAgent {
     /// Returns when the worker has called the suspend off, or has begun the next run.
     private func wake(_ machine: VirtualMachine) async throws {
         let vm = try await runningWorker(machine.metadata.id).vm
-        if !machine.spec.isAsleep { reconcileIfResting(vm.id) }
+        if !machine.spec.isAsleep { reconcileIfDown(vm.id) }
         let name = machine.metadata.name
         let limit = node.settings.readyLimit + machine.saveLimit
         _ = try await vm.slot.changes.wait(limit, "waking vm \(name)", clock: WorkClock()) { [self] () -> Bool? in
@@ -39,7 +39,7 @@ extension NodeAgent {
             // A suspend that a user has asked for is not called off.
             if now.spec.sleeps || now.status.isDown {
                 try await services.sleep.wake(now)
-                reconcileIfResting(vm.id)
+                reconcileIfDown(vm.id)
             }
             return nil
         }
