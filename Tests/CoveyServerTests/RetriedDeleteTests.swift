@@ -1,10 +1,24 @@
 import CoveyModel
 import CoveyRepositories
 import CoveySystem
+import CoveyTesting
 import GRPCCore
 import Testing
 
 @testable import CoveyClient
+
+/// Once it is armed, the next delete is committed, and then fails as if the connection to the daemon had broken.
+private final class ResponseLosingStore: StoreWrapper {
+    let base: any Store = MemoryStore()
+    let isArmed = Guarded(false)
+
+    func transact(_ transaction: Transaction) async throws -> TransactionResult {
+        let result = try await base.transact(transaction)
+        let deletes = transaction.success.contains { if case .delete = $0 { true } else { false } }
+        guard deletes, result.succeeded, isArmed.use({ exchange(&$0, with: false) }) else { return result }
+        throw CoveyError(.unavailable, "the stream was closed", resource: ResourceReference("daemon", "a"))
+    }
+}
 
 @Suite(.timeLimit(.minutes(10))) struct RetriedDeleteTests {
     /// Deletes the volume `data`. The first attempt removes it, if it exists, and then fails with `loss`.
@@ -33,6 +47,28 @@ import Testing
             let volume = try await test.addVolume()
             #expect(try await delete(on: test, loss: disconnect).metadata.id == volume.metadata.id)
             #expect(try await test.repositories.volumes.list().items.isEmpty)
+        }
+    }
+
+    @Test("so does the removal of a token, a role and a tenant, and a second one finds nothing")
+    func accessRecords() async throws {
+        let store = ResponseLosingStore()
+        let deletes: [@Sendable (CoveyClient) async throws -> Void] = [
+            { _ = try await $0.access.deleteToken("ci") }, { _ = try await $0.access.deleteRole("few") },
+            { try await $0.tenants.delete("team") },
+        ]
+        try await TestCluster.with(store: store) { cluster in
+            try await cluster.local { client in
+                _ = try await client.access.createToken("ci", role: "viewer")
+                _ = try await client.access.createRole("few", permissions: ["vm:read"])
+                _ = try await client.tenants.create("team")
+                for delete in deletes {
+                    store.isArmed.use { $0 = true }
+                    try await delete(client)
+                    #expect(store.isArmed.use { $0 } == false)
+                    #expect(await failure { try await delete(client) }?.code == .notFound)
+                }
+            }
         }
     }
 

@@ -69,16 +69,16 @@ struct TestCluster: Sendable {
     var hosts: [Host] = []
     private let ids: IdentifierSource
 
-    private init() async throws {
+    private init(store: any Store) async throws {
         ids = IdentifierSource(time: { [clock] in clock.now })
-        repositories = try await Repositories.open(MemoryStore(), ids: ids, now: { [clock] in clock.now })
+        repositories = try await Repositories.open(store, ids: ids, now: { [clock] in clock.now })
     }
 
     static func with(
-        nodes: Int = 1, limits: RemoteLimits = generous, http: HTTPLimits? = nil,
+        nodes: Int = 1, limits: RemoteLimits = generous, http: HTTPLimits? = nil, store: any Store = MemoryStore(),
         _ body: @Sendable (TestCluster) async throws -> Void
     ) async throws {
-        var cluster = try await TestCluster()
+        var cluster = try await TestCluster(store: store)
         try makeFolder(cluster.folder)
         defer { try? removeTree(cluster.folder) }
         let ca = try CertificateAuthority(name: "test", now: Date())
