@@ -52,6 +52,7 @@ LONG_SHARDS = {
     "kvm-devices": r"\.LongFirecrackerBenchmarkTests/devices",
     "manual-cluster": r"\.ManualTests/cluster",
     "manual-docker": r"\.LongDockerAPITests/manual",
+    "manual-howtos": r"\.ManualTests/howTos",
     "manual-sandbox": r"\.LongSandboxTests/manual",
     "memory": r"\.MemoryTests/filled",
     "migration": r"\.(QEMUMigration|LongMultiQueue)Tests/",

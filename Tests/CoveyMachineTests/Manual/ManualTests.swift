@@ -1,3 +1,4 @@
+import CoveySystem
 import Testing
 
 /// Docker Hub is out of reach, so the hosts get the images of ``SoftwareScope`` under the names that the pages use.
@@ -13,8 +14,9 @@ struct ManualTests {
             try await prepare(cluster, images: ["nginx": "nginx"])
             // The two differ only in their default command, which the tour replaces.
             try await cluster.a.succeed("image", "tag", "nginx", "python")
-            let laptop = "laptop=\(Self.enter(cluster.c)) COVEY_HOST=unix:\(cluster.directory)/no-daemon.sock"
-            try await follow("README.md", "## Tour", hosts: [Self.prompt(cluster.a), Self.prompt(cluster.b), laptop])
+            try await follow(
+                "README.md", "## Tour",
+                hosts: [Self.prompt(cluster.a), Self.prompt(cluster.b), Self.laptop(in: cluster)])
         }
     }
 
@@ -37,6 +39,27 @@ struct ManualTests {
         }
     }
 
+    /// They share the hosts, so each example removes what it creates. Those with prompts follow the one that forms the cluster.
+    @Test("the example that opens each how-to prints what it shows")
+    func howTos() async throws {
+        let first = "docs/HOWTO-cluster.md"
+        var single: [String] = []
+        var clustered: [String] = []
+        for page in try await runScript(#"cd "$1"; ls docs/HOWTO-*.md"#, Programs.checkout).lines where page != first {
+            let sections = try readText("\(Programs.checkout)/\(page)").split(separator: "\n## ")
+            guard let example = sections.first(where: { $0.hasPrefix("Example\n") }) else { continue }
+            if example.contains("\na$ ") { clustered.append(page) } else { single.append(page) }
+        }
+        try #require(!single.isEmpty && !clustered.isEmpty)
+        try await LocalCluster.with { cluster in
+            try await prepare(cluster, images: ["nginx": "nginx", "postgres": "postgres:17"])
+            let hosts = cluster.hosts.map { "\(Self.prompt($0)) BACKUPS=\(cluster.directory)/backups" }
+            for page in single + [first] + clustered {
+                try await follow(page, "## Example", hosts: hosts + [Self.laptop(in: cluster)])
+            }
+        }
+    }
+
     /// Gives host a the kernel, and images of the fixture under new names.
     private func prepare(_ cluster: LocalCluster, images: [String: String]) async throws {
         try await cluster.a.succeed("kernel", "import", cluster.programs.kernelPackage)
@@ -53,6 +76,10 @@ struct ManualTests {
 
     private static func prompt(_ host: LocalCluster.Host) -> String {
         "\(host.name)=\(enter(host)) COVEY_HOST=unix:\(host.root)/covey.sock"
+    }
+
+    private static func laptop(in cluster: LocalCluster) -> String {
+        "laptop=\(enter(cluster.c)) COVEY_HOST=unix:\(cluster.directory)/no-daemon.sock"
     }
 
     /// Runs the commands under a heading. `follow.py` describes the notation and `hosts`.
