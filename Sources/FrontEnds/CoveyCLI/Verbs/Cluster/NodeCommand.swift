@@ -87,14 +87,15 @@ private struct NodeRemoveCommand: Verb {
     func perform() async throws -> Int32 {
         struct Removed: Encodable {
             let name: String
-            let lost: [String]?
+            let lost: [String]
+            let lostIsUnknown: Bool
         }
         let lost = try await global.connect { try await $0.cluster.removeNode(node, force: force) }
         for item in lost ?? [] { Standard.error("covey: lost with node \(node): \(item)\n") }
         if lost == nil {
             Standard.error("covey: node \(node) is removed, but the list of what was lost with it did not arrive\n")
         }
-        try global.printed.mutated(Removed(name: node, lost: lost), name: node)
+        try global.printed.mutated(Removed(name: node, lost: lost ?? [], lostIsUnknown: lost == nil), name: node)
         return 0
     }
 }
