@@ -40,7 +40,7 @@ struct CredentialTests {
                 .filter { $0.subject.hasPrefix("token:team/") }
             #expect(
                 entries.map { "\($0.node) \($0.method) \($0.result)" } == [
-                    "b Tokens/Delete denied", "b VirtualMachines/Rename ok",
+                    "b Tokens/List denied", "b Tokens/Delete denied", "b VirtualMachines/Rename ok",
                 ])
             #expect(entries.allSatisfy { $0.source.hasPrefix("127.0.0.1:") })
             let secret = try APITokenText(token).secret
