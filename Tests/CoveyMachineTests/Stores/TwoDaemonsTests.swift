@@ -81,6 +81,7 @@ struct TwoDaemonsTests {
             }
 
             try await first.succeed("vm", "create", "--name", "a", "busybox", limit: .seconds(120))
+            #expect(try await second.succeed("ps").text.contains(" NODE "))
             try await second.succeed("vm", "create", "--name", "b", "busybox", limit: .seconds(120))
             for host in [first, second] {
                 #expect(try await host.succeed("ps", "-q").lines.sorted() == ["a", "b"])

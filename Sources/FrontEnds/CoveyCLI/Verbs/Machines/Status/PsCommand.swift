@@ -48,14 +48,13 @@ extension VirtualMachine {
 
 /// How machines are listed.
 enum MachineColumns {
-    /// With the node's name where there are machines of several.
+    /// With the node's name if there are several nodes.
     static func columns(
         for machines: [VirtualMachine], of client: CoveyClient
     ) async throws -> [Column<VirtualMachine>] {
         var columns = all
         if let kernel = await kernelColumn(for: machines, of: client) { columns.insert(kernel, at: 3) }
-        guard Set(machines.map(\.status.node)).count > 1, client.isClusterWide,
-            let nodes = try? await client.nodes.list()
+        guard !machines.isEmpty, client.isClusterWide, let nodes = try? await client.nodes.list(), nodes.count > 1
         else { return columns }
         let names = Dictionary(nodes.map { ($0.metadata.id, $0.metadata.name) }) { first, _ in first }
         columns.insert(Column("NODE") { $0.status.node.map { names[$0] ?? "\($0)" } ?? "-" }, at: 3)
