@@ -22,8 +22,10 @@ PORT = 8000
 SLEEPERS = 1000
 BATCH = 6
 FIRST_PORT = 10000
-# Long enough for one of the daemon's full reconciliations.
-WINDOW = 300
+# The daemon prunes its events up to five minutes after the last one.
+SETTLE = 330
+# Long enough for all of the daemon's periodic work, of which the firewall's repair is the rarest.
+WINDOW = 620
 
 
 def request(port: int, path: str = "/check") -> None:
@@ -117,7 +119,7 @@ def sleepers(_: None, rounds: int, programs: str) -> list[Figure]:
         assert many.process is not None
         add_sleepers(few, 1)
         add_sleepers(many, SLEEPERS)
-        time.sleep(30)
+        time.sleep(SETTLE)
         before = [cpu_time(daemon) for daemon in (many, few)]
         time.sleep(WINDOW)
         used = [(cpu_time(daemon) - start) / WINDOW for daemon, start in zip((many, few), before)]

@@ -272,7 +272,7 @@ struct RepositoriesTests {
         fixture.time.advance(by: .seconds(25 * 3600))
         let young = try await start("young")
         try await operations.updateStatus(young) { $0.state = .succeeded }
-        #expect(try await operations.prune() == 1)
+        #expect(try await operations.prune().removed == 1)
         #expect(await code { _ = try await operations.get(old) } == .notFound)
         #expect(try await operations.get(young).status.state == .succeeded)
         #expect(try await operations.list().items.count == 2, "the creation is not finished")
@@ -281,7 +281,7 @@ struct RepositoriesTests {
             let next = try await start("many \(index)")
             try await operations.updateStatus(next) { $0.state = .succeeded }
         }
-        #expect(try await operations.prune() == 41)
+        #expect(try await operations.prune().removed == 41)
         #expect(await code { _ = try await operations.get(young) } == .notFound)
         #expect(try await operations.list().items.count == Operations.bound + 1)
     }

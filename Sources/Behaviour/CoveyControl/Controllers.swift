@@ -78,6 +78,8 @@ package struct Controllers: Sendable {
                 try await StackRemover(repositories: repositories, node: node, now: now, clock: clock, logger: logger)
                     .run()
             }
+            group.addTask { try await Pruner(records: repositories.operations, now: now, clock: clock).run() }
+            group.addTask { try await Pruner(records: repositories.events, now: now, clock: clock).run() }
             group.addTask { try await repositories.successors.finishAll(clock: clock) }
             if isShared {
                 group.addTask { try await assignVoters(repositories.nodes) }
@@ -90,8 +92,6 @@ package struct Controllers: Sendable {
                 try await repositories.tenants.migrate()
                 while true {
                     try await clock.sleep(clock.elapsed() + Self.pruneInterval)
-                    try await repositories.operations.prune()
-                    try await repositories.events.prune()
                     try await repositories.networks.sweep()
                     try await repositories.stacks.sweep()
                     try await repositories.clusterPorts.pruneWithdrawals()

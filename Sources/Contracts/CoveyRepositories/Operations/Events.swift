@@ -4,7 +4,7 @@ package import CoveyModel
 ///
 /// An event's id is made of its target, its reason and what sets it apart, so that a repetition finds the one before and
 /// counts it up: a target has at most some dozen events, however often they come.
-package struct Events: Sendable {
+package struct Events: ExpiringRecords {
     /// Events stay so long after their last time,
     package static let retention = Duration.seconds(24 * 3600)
     /// and at most so many of them.
@@ -92,10 +92,10 @@ package struct Events: Sendable {
         return ChangeStream { try await follower.next() }
     }
 
-    /// Removes events that are older than ``retention`` or beyond ``bound``. Returns how many.
-    @discardableResult
-    package func prune() async throws -> Int {
-        let oldest = core.now().advanced(by: .zero - Events.retention)
+    /// Removes events that are older than ``retention`` or beyond ``bound``.
+    package func prune() async throws -> PruneResult {
+        let now: Timestamp = core.now()
+        let oldest = now.advanced(by: .zero - Events.retention)
         // One that cannot be read stays.
         let events = try await core.store.list(KeySpace.allEvents).entries.compactMap { entry in
             try Events.readable(entry).map { (entry: entry, event: $0) }
@@ -106,7 +106,12 @@ package struct Events: Sendable {
             for entry in gone[start...].prefix(Transaction.operationLimit) { draft.delete(entry.key) }
             _ = try await core.settle("pruning events") { try await core.store.transact(draft.transaction) }
         }
-        return gone.count
+        let earliest: Timestamp = events.dropLast(gone.count).last?.event.lastSeen ?? now
+        return PruneResult(removed: gone.count, nextExpiry: min(earliest, now).advanced(by: Events.retention))
+    }
+
+    package func waitForWrite(until time: Duration, clock: StoreClock) async throws {
+        try await core.store.changed(KeySpace.allEvents, after: core.store.currentRevision(), until: time, clock: clock)
     }
 
     private static func readable(_ entry: StoreEntry) throws -> Event? {

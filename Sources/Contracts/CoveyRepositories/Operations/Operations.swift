@@ -1,7 +1,7 @@
 package import CoveyModel
 
 /// Operations. They are made by the calls that change what is wanted.
-package struct Operations: ResourceRepository {
+package struct Operations: ResourceRepository, ExpiringRecords {
     private let core: RepositoryCore
     package var table: ResourceTable<Operation> { ResourceTable(core: core) }
 
@@ -71,9 +71,7 @@ package struct Operations: ResourceRepository {
     }
 
     /// Removes finished operations that are older than ``retention`` or beyond ``bound``, and their request ids.
-    /// Returns how many.
-    @discardableResult
-    package func prune() async throws -> Int {
+    package func prune() async throws -> PruneResult {
         let now = core.now()
         let oldest = now.advanced(by: .zero - Operations.retention)
         let finished = try await table.list(nil).items
@@ -94,8 +92,15 @@ package struct Operations: ResourceRepository {
             }
             _ = try await core.settle("pruning operations") { try await core.store.transact(draft.transaction) }
         }
-        try await pruneRequests(before: oldest)
-        return gone.count
+        let operation: Timestamp = finished.dropLast(gone.count).last?.status.finishedAt ?? now
+        let request: Timestamp = try await pruneRequests(before: oldest) ?? now
+        return PruneResult(
+            removed: gone.count, nextExpiry: min(operation, request, now).advanced(by: Operations.retention))
+    }
+
+    package func waitForWrite(until time: Duration, clock: StoreClock) async throws {
+        let prefixes: [StoreKey] = [KeySpace.resources(Operation.kind, nil), KeySpace.requests]
+        try await core.store.changed(prefixes, after: core.store.currentRevision(), until: time, clock: clock)
     }
 
     /// All operations, when they are created, moved or cancelled.
@@ -133,19 +138,21 @@ package struct Operations: ResourceRepository {
         draft.put(KeySpace.operation(record.spec, record.id), Array(record.tenant.utf8))
     }
 
-    /// Forgets the ids of requests without an operation.
-    private func pruneRequests(before oldest: Timestamp) async throws {
-        let entries = try await core.store.list(KeySpace.requests).entries
-        let gone = entries.filter { entry in
+    /// Forgets the ids of requests without an operation. Returns the time of the oldest such request that stays.
+    private func pruneRequests(before oldest: Timestamp) async throws -> Timestamp? {
+        var gone: [StoreEntry] = []
+        var kept: [Timestamp] = []
+        for entry in try await core.store.list(KeySpace.requests).entries {
             // One that cannot be read stays.
-            guard let record = try? RequestRecord.format.decode(entry.value) else { return false }
-            return record.operation == nil && record.createdAt < oldest
+            guard let record = try? RequestRecord.format.decode(entry.value), record.operation == nil else { continue }
+            if record.createdAt < oldest { gone.append(entry) } else { kept.append(record.createdAt) }
         }
         for start in stride(from: 0, to: gone.count, by: Transaction.operationLimit) {
             var draft = Draft()
             for entry in gone[start...].prefix(Transaction.operationLimit) { draft.delete(entry.key) }
             _ = try await core.settle("pruning requests") { try await core.store.transact(draft.transaction) }
         }
+        return kept.min()
     }
 
     private static func isFinal(_ id: OperationID, _ state: OperationState) -> CoveyError {
