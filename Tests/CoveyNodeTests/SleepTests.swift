@@ -154,6 +154,23 @@ private final class LossyStore: StoreWrapper {
         }
     }
 
+    @Test("VMs that fall asleep under a running agent join its rotation")
+    func rotationOfAgent() async throws {
+        try await Rig.with { rig in
+            let agent = try rig.start(clock: ManualTime().node)
+            for number in 0...SleeperRotation.turnsPerRound {
+                let (machine, created) = try await rig.create("vm\(number)") { spec in
+                    spec.autoResumeMilliseconds = 300_000
+                    spec.onExpiry = .suspend
+                }
+                _ = try await rig.wait(created)
+                _ = try await rig.repositories.machines.updateSpec(machine.metadata.id) { $0.expire() }
+                _ = try await rig.wait(machine.metadata.id, "suspended") { $0?.status.phase == .stopped }
+            }
+            #expect(agent.sleepers.nextRound().count == 1)
+        }
+    }
+
     @Test("the time of health probes is not use")
     func probes() {
         func sample(_ at: Int, cpu: Int, probing: Int) -> IdleMeter.Sample {

@@ -36,7 +36,7 @@ package final class NodeAgent: Sendable {
     private let volumeReplicator: VolumeReplicator?
     private let extraHooks: @Sendable (MachineContext) -> [any MachineHook]
     private let workers = Mutex<[MachineID: MachineAccess]>([:])
-    private let sleepers = SleeperRotation()
+    let sleepers = SleeperRotation()
     private let unreadable = Mutex<[SetAside]>([])
 
     /// Creates an agent. It does nothing before ``run()``.

@@ -14,9 +14,10 @@ final class SleeperRotation: Sendable {
 
     private let state = Mutex(State())
 
+    /// Only the spec counts, since the agent's watch does not report the status. A VM that is still being suspended has a
+    /// worker, which the resync reaches in any case.
     func observe(_ machine: VirtualMachine) {
-        let sleeps = machine.spec.isAsleep && machine.status.suspended != nil && machine.status.isDown
-        state.withLock { $0.volumes[machine.metadata.id] = sleeps ? machine.spec.volumeIDs : nil }
+        state.withLock { $0.volumes[machine.metadata.id] = machine.spec.isAsleep ? machine.spec.volumeIDs : nil }
     }
 
     func forget(_ id: MachineID) { state.withLock { $0.volumes[id] = nil } }
