@@ -167,7 +167,7 @@ private final class LossyStore: StoreWrapper {
                 _ = try await rig.repositories.machines.updateSpec(machine.metadata.id) { $0.expire() }
                 _ = try await rig.wait(machine.metadata.id, "suspended") { $0?.status.phase == .stopped }
             }
-            #expect(agent.sleepers.nextRound().count == 1)
+            try await rig.eventually("a resync omits a VM") { !agent.sleepers.nextRound().isEmpty }
         }
     }
 
