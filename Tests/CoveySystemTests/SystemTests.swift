@@ -193,13 +193,18 @@ private final class SharedEnd {
     func timers() throws {
         let loop = try EventLoop()
         var order: [Int] = []
-        loop.after(.milliseconds(20)) {
-            order.append(3)
+        // Only this one is added out of order, so that a pause of the thread cannot change the result.
+        loop.after(.seconds(300)) {
+            order.append(4)
             loop.stop()
         }
         loop.after(.milliseconds(5)) { order.append(1) }
         let cancelled = loop.after(.milliseconds(6)) { order.append(99) }
         loop.after(.milliseconds(10)) { order.append(2) }
+        loop.after(.milliseconds(20)) {
+            order.append(3)
+            loop.stop()
+        }
         loop.cancel(cancelled)
         try loop.run()
         #expect(order == [1, 2, 3])
