@@ -50,10 +50,12 @@ private final class ResponseLosingStore: StoreWrapper {
         }
     }
 
-    @Test("so does the removal of a token, a role and a tenant, and a second one finds nothing")
+    @Test("so does the removal of a grant, a token, a role and a tenant, and a second one finds nothing")
     func accessRecords() async throws {
         let store = ResponseLosingStore()
         let deletes: [@Sendable (CoveyClient) async throws -> Void] = [
+            { _ = try await $0.access.set(role: "few", of: "user:a", isGranted: false) },
+            { _ = try await $0.access.set(role: "few", of: "user:a", allTenants: true, isGranted: false) },
             { _ = try await $0.access.deleteToken("ci") }, { _ = try await $0.access.deleteRole("few") },
             { try await $0.tenants.delete("team") },
         ]
@@ -61,6 +63,9 @@ private final class ResponseLosingStore: StoreWrapper {
             try await cluster.local { client in
                 _ = try await client.access.createToken("ci", role: "viewer")
                 _ = try await client.access.createRole("few", permissions: ["vm:read"])
+                for allTenants in [false, true] {
+                    _ = try await client.access.set(role: "few", of: "user:a", allTenants: allTenants, isGranted: true)
+                }
                 _ = try await client.tenants.create("team")
                 for delete in deletes {
                     store.isArmed.use { $0 = true }

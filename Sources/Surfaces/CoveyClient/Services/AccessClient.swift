@@ -144,12 +144,21 @@ package struct AccessClient: Sendable {
         let request = Covey_V1_RoleGrantRequest.with {
             ($0.tenant, $0.role, $0.subject, $0.allTenants) = (client.namedTenant, role, subject, allTenants)
         }
-        let answer = try await client.repeatable {
-            isGranted
-                ? try await roles.grant(request, options: client.options)
-                : try await roles.revoke(request, options: client.options)
-        }
+        guard isGranted else { return (try await revoke(request), []) }
+        let answer = try await client.repeatable { try await roles.grant(request, options: client.options) }
         return (RoleGrant(answer.grant), answer.notices)
+    }
+
+    private func revoke(_ request: Covey_V1_RoleGrantRequest) async throws -> RoleGrant {
+        try await client.deleting(request.role, id: \RoleGrant.role) { _ in
+            RoleGrant(try await roles.revoke(request, options: client.options).grant)
+        } readFirst: {
+            let tenant: String = request.tenant.isEmpty ? try await whoAmI().tenant : request.tenant
+            let isGlobal: Bool = request.allTenants || request.role == Role.clusterAdmin
+            let wanted: RoleGrant = RoleGrant(
+                subject: request.subject, role: request.role, tenant: isGlobal ? nil : tenant)
+            return try await listRoles().flatMap(\.status.grants).existing { $0 == wanted }
+        }
     }
 
     private func all<Item: Sendable>(_ page: @Sendable (String) async throws -> ([Item], String)) async throws -> [Item]
