@@ -23,7 +23,8 @@ struct LongFreshHostTests {
 
 @Suite("A cluster is upgraded with the Debian package", .tags(.machine), SoftwareScope())
 struct LongPackageUpgradeTests {
-    @Test("a Compose project, a paused sandbox, a replicated PostgreSQL and tasks neither restart nor lose anything")
+    @Test(
+        "a Compose project, sandboxes, a replicated service with backups, and tasks neither restart nor lose anything")
     func workloads() async throws {
         let fixture = try #require(SoftwareScope.current)
         let image = "\(fixture.host.folder)/postgres.tar"

@@ -115,7 +115,7 @@ def serve():
             server.socket = context.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
         threading.Thread(target=server.serve_forever, daemon=True).start()
     print("ready", flush=True)
-    time.sleep(1800)
+    time.sleep(3600)
 
 
 {"certify": certify, "serve": serve}[sys.argv[1]]()

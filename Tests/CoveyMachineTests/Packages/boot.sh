@@ -5,6 +5,9 @@ set -euo pipefail
 [ $$ = 1 ]
 mount --bind "$1" "$1"
 cd "$1"
+# All hosts of a switch have the same /srv.
+mkdir -p ../srv
+mount --bind ../srv srv
 mount -t proc proc proc
 mount --bind proc/sys/net proc/sys/net
 mount --rbind proc/sys proc/sys

@@ -11,5 +11,11 @@ services:
     command: redis-server --protected-mode no --appendonly yes --dir /data
     healthcheck: {disable: true}
     volumes: ["data:/data"]
+  reader:
+    image: software
+    command: sleep infinity
+    stop_signal: SIGKILL
+    healthcheck: {disable: true}
+    volumes: ["data:/data"]
 volumes:
   data:

@@ -5,6 +5,7 @@ which also has nginx and Redis.
 """
 
 import contextlib
+import hashlib
 import json
 import os
 import shlex
@@ -18,7 +19,9 @@ from hosts import HERE, Host, Switch, eventually, run
 
 CHECKOUT = HERE.parents[2]
 COMPOSE = 'eval "$(covey docker env)"; docker compose'
-DIAGNOSIS = "covey vm explain db; covey logs db 2>&1 | tail -30; covey logs --console db 2>&1 | tail -60"
+DB = "$(covey vm ls -q -l covey.service=db)"
+DIAGNOSIS = f"covey vm explain {DB}; covey logs {DB} 2>&1 | tail -30; covey logs --console {DB} 2>&1 | tail -60"
+SITES = HERE.parent / "Internet/sites.py"
 # Task N writes over one connection until more than N nodes are upgraded, so each upgrade meets running and queued tasks.
 TASKS = 5
 TASK = """
@@ -36,16 +39,20 @@ class Upgrade(unittest.TestCase):
     def test(self):
         with Switch() as self.switch:
             for step in (
+                self.serve_site,
                 self.install,
                 self.form_cluster,
                 self.start_project,
                 self.pause_sandbox,
+                self.start_agent,
                 self.start_database,
+                self.schedule_backups,
                 self.queue_tasks,
                 self.upgrade,
                 self.check_tasks,
                 self.check_project,
                 self.check_sandbox,
+                self.check_backups,
                 self.check_failover,
             ):
                 print(time.strftime("%T"), step.__name__, flush=True)
@@ -55,17 +62,24 @@ class Upgrade(unittest.TestCase):
                     print(self.a.sh(DIAGNOSIS, check=False), file=sys.stderr)
                     raise
 
+    def serve_site(self):
+        run(sys.executable, SITES, "certify", self.switch.directory)
+        enter = ["nsenter", f"--net=/run/netns/{self.switch.namespace}"]
+        self.switch.start(*enter, sys.executable, SITES, "serve", self.switch.directory, stdout=subprocess.DEVNULL)
+
     def install(self):
         package = os.environ["COVEY_PACKAGE_PREVIOUS"]
         self.a = Host(self.switch, "a", os.environ["ROOT"])
         needed = shlex.quote(run("dpkg-deb", "-f", package, "Depends"))
-        self.a.sh(f"apt-get update; apt-get satisfy -y --no-install-recommends etcd-server {needed}")
+        self.a.sh(f"apt-get update; apt-get satisfy -y --no-install-recommends etcd-server restic {needed}")
         self.a.sh("mkdir /etc/covey; echo COVEY_GUEST_KERNEL_ARGUMENTS=norandmaps >/etc/covey/environment")
+        self.a.write("/etc/covey/ca.pem", (self.switch.directory / "ca.pem").read_text())
+        self.a.write("/etc/covey/config.yaml", "guest:\n  ca: /etc/covey/ca.pem\n")
         self.b = Host(self.switch, "b", self.a.root)
         self.c = Host(self.switch, "c", self.a.root)
         self.hosts = [self.a, self.b, self.c]
         for host in self.hosts:
-            host.sh(f"dpkg -i {host.take(package)}")
+            host.sh(f"echo 192.0.2.100 api.example >>/etc/hosts; dpkg --force-confold -i {host.take(package)}")
 
     def form_cluster(self):
         token = self.a.sh(f"covey cluster init -q --advertise {self.a.address}")
@@ -80,18 +94,31 @@ class Upgrade(unittest.TestCase):
         self.a.take(HERE / "compose.yaml")
         self.a.sh(f"mkdir site; echo shop >site/index.html; {COMPOSE} up -d")
         eventually(lambda: self.redis("set basket apples") == "OK")
+        self.check_shared_vm()
         self.containers = self.a.sh(f"{COMPOSE} ps -q")
 
     def pause_sandbox(self):
         self.a.sh("covey tenant create agents; covey kernel share; covey image share software")
         self.key = self.a.read("e2b env --no-build --tenant agents")
-        self.sandbox = self.run_sdk()
+        self.sandbox = self.run_sdk("sandbox.py")
+
+    def start_agent(self):
+        self.agent = self.run_sdk("agent.py")
+        self.check_secret()
 
     def start_database(self):
         self.c.sh(
-            "covey volume create db --size 512M; covey run -d --name db --ha --replicate 15s --ready tcp:5432 --health none "
-            "--volume db:/var/lib/postgresql/data -e POSTGRES_PASSWORD=for-tests --wait ready --timeout 10m software"
+            "covey volume create db --size 512M; covey service create --name db --ha --replicate 15s --ready tcp:5432 "
+            "--health none --volume db:/var/lib/postgresql/data -e POSTGRES_PASSWORD=for-tests "
+            "--progress-deadline 10m software"
         )
+
+    def schedule_backups(self):
+        self.a.sh("echo for-tests >key; covey backup store add shared /srv/backups --password-file key")
+        self.a.sh(f"covey backup schedule {DB} --every 1m --keep 100")
+        self.backups = set()
+        self.await_backup()
+        self.first_backup = min(self.backups)
 
     def queue_tasks(self):
         self.sql("create table writes (task int); create table upgraded (node text)")
@@ -109,6 +136,9 @@ class Upgrade(unittest.TestCase):
                 host.install(os.environ["COVEY_PACKAGE"])
                 self.await_nodes()
                 self.await_replica()
+                self.await_backup()
+                self.check_secret()
+                self.check_shared_vm()
                 self.assertEqual(self.runs(), before)
                 self.assertEqual(self.redis("get basket"), "apples")
                 self.sql(f"insert into upgraded values ('{host.name}')")
@@ -130,33 +160,51 @@ class Upgrade(unittest.TestCase):
             self.a.sh(f"{COMPOSE} {command}")
             eventually(lambda: self.redis("get basket") == "apples")
             self.assertEqual(self.a.sh(f"{COMPOSE} exec web cat /var/www/html/index.html"), "shop")
+            self.check_shared_vm()
         self.a.sh(f"{COMPOSE} down -v")
 
     def check_sandbox(self):
-        self.assertEqual(self.run_sdk(self.sandbox), "memory disk")
+        self.assertEqual(self.run_sdk("sandbox.py", self.sandbox), "memory disk")
+
+    def check_secret(self):
+        self.assertEqual(self.run_sdk("agent.py", self.agent), hashlib.sha1(b"value").hexdigest())
+
+    def check_shared_vm(self):
+        read = "cat /proc/sys/kernel/random/boot_id"
+        self.assertEqual(*(self.a.sh(f"{COMPOSE} exec {name} {read}") for name in ("cache", "reader")))
+        eventually(lambda: self.a.sh(f"{COMPOSE} exec reader grep -r apples /data"))
+
+    def check_backups(self):
+        """The old release's first backup boots, and its schedule and replication pass to a successor."""
+        self.a.sh(f"covey backup verify {self.first_backup}")
+        old = self.a.sh(f"echo {DB}")
+        self.a.sh("covey service update db -e VERSION=2")
+        eventually(lambda: old not in self.a.sh(f"echo {DB}"))
+        self.await_backup()
 
     def check_failover(self):
         written = self.sql("select count(*) from writes")
         self.await_replica()
-        self.assertEqual(self.a.read("vm inspect db")["status"]["node"], self.a.read("node inspect c")["metadata"]["id"])
+        self.assertEqual(self.a.read(f"vm inspect {DB}")["status"]["node"], self.a.read("node inspect c")["metadata"]["id"])
         self.c.power_off()
         self.assertEqual(eventually(lambda: self.sql("select count(*) from writes")), written)
 
     def sql(self, text):
-        return self.a.sh(f"timeout 60 covey exec db -- psql -U postgres -tAc {shlex.quote(text)}")
+        return self.a.sh(f"timeout 60 covey exec {DB} -- psql -U postgres -tAc {shlex.quote(text)}")
 
     def redis(self, command):
         return self.a.sh(f"{COMPOSE} exec web redis-cli -h cache {command}")
 
-    def run_sdk(self, *arguments):
+    def run_sdk(self, script, *arguments):
         variables = [f"{name}={value}" for name, value in self.key.items()]
         python = CHECKOUT / ".build/sandboxes/bin/python"
-        return run(*self.a.enter_network, "env", "-i", *variables, python, HERE / "sandbox.py", *arguments)
+        return run(*self.a.enter_network, "env", "-i", *variables, python, HERE / script, *arguments)
 
     def runs(self):
         """What a restart of a VM would change."""
-        statuses = [self.a.read(f"vm inspect {name}")["status"] for name in ("db", "shop-web-1", "shop-cache-1")]
-        return [(status["node"], status["pid"], status["runGeneration"]) for status in statuses]
+        names = (DB, "shop-web-1", "shop-cache-1", "shop-reader-1", f"--tenant agents {self.agent}")
+        statuses = [self.a.read(f"vm inspect {name}")["status"] for name in names]
+        return [(status["node"], status.get("pid"), status["runGeneration"]) for status in statuses]
 
     def await_nodes(self):
         def is_ready(status):
@@ -166,11 +214,21 @@ class Upgrade(unittest.TestCase):
 
     def await_replica(self):
         def is_current():
-            replica = self.a.read("vm inspect db")["status"].get("replica")
+            replica = self.a.read(f"vm inspect {DB}")["status"].get("replica")
             return replica and datetime.fromisoformat(replica["takenAt"]) > start
 
         start = datetime.now(UTC)
         eventually(is_current)
+
+    def await_backup(self):
+        """Waits for the schedule's next backup. No earlier one may be missing."""
+
+        def listed():
+            return set(self.a.sh("covey backup ls -q").split())
+
+        before = listed()
+        self.assertLessEqual(self.backups, before)
+        self.backups = before | eventually(lambda: listed() - before)
 
     @contextlib.contextmanager
     def traffic(self):
