@@ -25,6 +25,7 @@ class SessionTests(Checkout):
         self.failing = set()
         self.enterContext(mock.patch.dict(os.environ, COVEY_BUILD="test", COVEY_SEED="7"))
         self.enterContext(mock.patch.object(slots, "run", self.run_jobs))
+        self.enterContext(mock.patch.object(slots, "run_in_order", self.run_in_order))
         self.enterContext(mock.patch.object(slots, "cpu_load", contextlib.nullcontext))
         self.enterContext(mock.patch.object(costs, "calibrate", lambda: costs.REFERENCE_SECONDS * 2))
         self.enterContext(contextlib.redirect_stdout(io.StringIO()))
@@ -50,6 +51,9 @@ class SessionTests(Checkout):
             for job in jobs
         ]
 
+    def run_in_order(self, jobs, count, fits, _):
+        return (self.run_jobs([job], count) for job in jobs if fits(job.shard))
+
     def test_the_first_stage_that_fails_is_the_last(self):
         stages = ["checks", "build", "interfaces", "SizeTests", "quickstart", "programs", "DockerTests"]
         self.session().run_stages(self.gate, checks=True, quickstart=True)
@@ -61,17 +65,15 @@ class SessionTests(Checkout):
                 self.session().run_stages(self.gate, checks=True, quickstart=True)
             self.assertEqual(self.events, stages[:last])
 
-    def test_a_high_cost_gets_a_warning_unless_the_run_built_a_fixture(self):
-        self.enterContext(mock.patch.dict(os.environ, COVEY_FIXTURES=".build-test/fixtures"))
+    def test_a_high_cost_gets_a_warning(self):
         self.enterContext(mock.patch.object(costs, "calibrate", lambda: costs.REFERENCE_SECONDS))
-        costs.write({"CoveyModelTests": costs.Record(1, 1, 0, 1)})
-        for warns in (False, True):
-            session = self.session()
-            session.run_jobs("all", self.gate)
-            self.write(".build-test/fixtures/kernel/package")
-            with contextlib.redirect_stdout(io.StringIO()) as output:
-                session.summarize(compares_costs=True)
-            self.assertEqual("warning: CoveyModelTests cost 20 CPU s" in output.getvalue(), warns)
+        costs.write({"CoveyModelTests": costs.Record(1, 1, 0, 1), "CoveyNodeTests": costs.Record(40, 15, 1, 1)})
+        session = self.session()
+        session.run_jobs("all", self.gate)
+        with contextlib.redirect_stdout(io.StringIO()) as output:
+            session.summarize(compares_costs=True)
+        warnings = [line for line in output.getvalue().splitlines() if line.startswith("warning")]
+        self.assertEqual(warnings, ["warning: CoveyModelTests cost 20 CPU s, but 1 are recorded"])
 
     def test_a_failure_is_remembered_until_that_test_passes(self):
         test = "CoveyMachineTests.RunTests/works()"
@@ -109,7 +111,9 @@ class SessionTests(Checkout):
 
     def shards(self):
         patterns = {"docker": "LongDocker", "fork": "Fork", "run": "RunTests"}
-        return {name: catalog.group(catalog.matching(self.tests, text), soak.SOAK) for name, text in patterns.items()}
+        return {
+            name: catalog.group(catalog.matching(self.tests, text), soak.SOAK, name) for name, text in patterns.items()
+        }
 
     def test_a_pass_is_recorded_only_for_committed_sources(self):
         self.failing = {"CoveyMachineTests.ForkTests/works()"}
@@ -119,6 +123,12 @@ class SessionTests(Checkout):
         self.assertEqual({name: last.commit for name, last in soak.read_passes().items()}, {"run": self.first[:10]})
 
     def test_a_shard_that_does_not_fit_is_skipped(self):
-        soak.record_pass("docker", soak.Pass(self.first, "2026-01-01", 601))
+        soak.record_pass("docker", soak.Pass(self.first, "2026-01-01", 601, 300))
         self.session(minutes=10).run_shards(self.shards(), self.impact)
         self.assertEqual([event for event in self.events if event.endswith("Tests")], ["ForkTests", "RunTests"])
+
+    def test_a_shard_passes_only_with_all_its_suites(self):
+        self.failing = {"CoveyNodeTests.AgentTests/works()"}
+        with self.assertRaisesRegex(StageFailed, "shard all$"):
+            self.session().run_shards({"all": catalog.group(self.tests, soak.SOAK, "all")}, self.impact)
+        self.assertEqual(soak.read_passes(), {})

@@ -4,12 +4,14 @@ import os
 from unittest import mock
 
 from gate import catalog, soak
+from gate.process_cost import Cost
+from gate.slots import Result
 from gate.soak import Pass
 from support import Checkout
 
 
 def at(commit, seconds=60):
-    return Pass(commit, "2026-01-01", seconds)
+    return Pass(commit, "2026-01-01", seconds, seconds)
 
 
 class SoakTests(Checkout):
@@ -58,7 +60,7 @@ class SoakTests(Checkout):
     def test_a_shard_over_the_limit_is_reported(self):
         passes = {"docker": at(self.first, soak.MOST_SECONDS + 1), "fork": at(self.first, soak.MOST_SECONDS)}
         (problem,) = soak.problems(self.tests, self.shards, passes)
-        self.assertIn("docker took 1201 s", problem)
+        self.assertIn("docker has a share of 1201 s", problem)
 
     def test_only_the_fresh_host_may_exceed_the_limit(self):
         self.shards[soak.FRESH_HOST] = self.shards["run"]
@@ -68,10 +70,20 @@ class SoakTests(Checkout):
         shards = soak.shards(self.tests)
         with mock.patch.dict(os.environ, COVEY_BUILD="release"):
             builds = {job.name: job.build() for job in shards[soak.ASSERTIONS] + self.shards["run"]}
-        expected = {"CoveyModelTests": "test", "CoveyNodeTests": "test", "CoveyMachineTests.RunTests": "release"}
+        expected = {
+            "CoveyModelTests-assertions": "test",
+            "CoveyNodeTests-assertions": "test",
+            "CoveyMachineTests.RunTests": "release",
+        }
         self.assertEqual(builds, expected)
 
     def test_a_long_test_without_a_shard_is_reported(self):
         del self.shards["docker"]
         (problem,) = soak.problems(self.tests, self.shards, {})
         self.assertIn("nothing runs CoveyMachineTests.LongDockerTests/works()", problem)
+
+    def test_a_share_is_that_of_the_cores_or_of_the_slots_or_the_whole_host(self):
+        for suite, cpu_seconds, share in (("RunTests", 500, 250), ("RunTests", 20, 100), ("BusyHostTests", 20, 300)):
+            (job,) = catalog.group([f"CoveyMachineTests.{suite}/works()"], soak.SOAK, "shard")
+            passed = Pass.of([Result(job, [], Cost(300, cpu_seconds, 0), 1, "")], self.first, scale=2)
+            self.assertEqual((passed.seconds, passed.share), (600, 2 * share))

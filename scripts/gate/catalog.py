@@ -27,9 +27,11 @@ NOT_QUICK = (
     r"|\.QEMU(Conformance|DriverBoot|DriverFailure|Migration|Network|State)Tests/"
 )
 # These keep two cores busy by themselves.
-ALONE = r"\.(EtcdSoak|EtcdPartition|BusyHost|LongFork|LongPackage)Tests/|\.ExecTests/eight\("
+ALONE = r"\.(BusyHost|LongFork|LongFreshHost|LongPackage)Tests/|\.ExecTests/eight\(|\.LongDockerAPITests/overloaded"
 # This one counts the descriptors of its process.
 ALONE += r"|\.WholeTests/manyInterfaces\("
+# The gate gives these a few seconds to make progress. In the soak they have minutes, and mostly wait.
+ALONE_IN_GATE = r"\.(EtcdSoak|EtcdPartition)Tests/"
 # These targets take too long to be one process.
 BY_SUITE = (END_TO_END, "CoveyEtcdStoreTests")
 
@@ -47,6 +49,11 @@ class Job:
     name: str
     environment: dict[str, str]
     tests: list[str] = field(default_factory=list)
+    # Empty outside the soak.
+    shard: str = ""
+
+    def is_alone(self) -> bool:
+        return self.matches(ALONE) or (not self.shard and self.matches(ALONE_IN_GATE))
 
     def matches(self, pattern: str) -> bool:
         return bool(matching(self.tests, pattern))
@@ -110,15 +117,17 @@ def tiers(gate: list[str]) -> tuple[list[str], list[str]]:
     return [test for test in gate if test not in second], [test for test in gate if test in second]
 
 
-def group(tests: Iterable[str], environment: dict[str, str]) -> list[Job]:
+def group(tests: Iterable[str], environment: dict[str, str], shard: str = "") -> list[Job]:
     jobs: dict[str, Job] = {}
     for test in tests:
         name = test.split("/" if test.startswith(BY_SUITE) else ".")[0]
-        if re.search(ALONE, test):
+        if Job(name, environment, [test], shard).is_alone():
             name += "-alone"
-        if "COVEY_TEST_STORE" in environment:
+        if shard:
+            name += f"-{shard}"
+        elif "COVEY_TEST_STORE" in environment:
             name += "-on-etcd"
-        jobs.setdefault(name, Job(name, environment)).tests.append(test)
+        jobs.setdefault(name, Job(name, environment, shard=shard)).tests.append(test)
     return list(jobs.values())
 
 

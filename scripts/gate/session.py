@@ -3,10 +3,10 @@
 import argparse
 import os
 import time
-from datetime import UTC, datetime
 from pathlib import Path
 
 from gate import catalog, costs, failures, slots, soak
+from gate.admission import Admission
 from gate.catalog import END_SHARED_HOST, END_TO_END, Job
 from gate.changes import Impact
 from gate.checkout import changed_since, git
@@ -15,17 +15,11 @@ from gate.slots import Result
 from gate.soak import tests_of
 
 
-def kept_fixtures() -> set[Path]:
-    directory = os.environ.get("COVEY_FIXTURES")
-    return set(Path(directory).glob("*")) if directory else set()
-
-
 class Session:
     def __init__(self, options: argparse.Namespace, directory: Path) -> None:
         self.options = options
         self.prepare = Preparation(directory)
         self.results: list[Result] = []
-        self.earlier_fixtures = kept_fixtures()
 
     def run_stages(self, jobs: list[Job], checks: bool, quickstart: bool) -> None:
         """`checks` adds the static checks and those of the interfaces. `quickstart` installs the programs with it."""
@@ -71,44 +65,55 @@ class Session:
     def run_jobs(self, stage: str, jobs: list[Job]) -> bool:
         self.prepare.announce(stage)
         results = slots.run(jobs, self.options.jobs)
-        self.results += results
-        failures.update(results, os.environ["COVEY_BUILD"], os.environ["COVEY_SEED"])
+        self.keep(results)
         return not any(result.failed for result in results)
 
+    def keep(self, results: list[Result]) -> None:
+        self.results += results
+        failures.update(results, os.environ["COVEY_BUILD"], os.environ["COVEY_SEED"])
+
     def run_shards(self, shards: dict[str, list[Job]], impact: Impact) -> None:
-        """Runs whole shards in order, and records each pass. A failure does not stop the others."""
+        """Starts the shards in order, several at a time, and records each pass. A failure does not stop the others."""
+        passes = soak.read_passes()
+        limit = float("inf") if self.options.minutes is None else self.options.minutes * 60
+        jobs = [job for name, its in shards.items() if soak.expected_seconds(name, passes) <= limit for job in its]
         commit = git("rev-parse", "--short=10", "HEAD")
         uncommitted = changed_since("HEAD")
         self.prepare.announce("build")
-        self.prepare.build([job for jobs in shards.values() for job in jobs], [])
-        seconds_left = float("inf") if self.options.minutes is None else self.options.minutes * 60
-        passes = soak.read_passes()
-        failed: list[str] = []
-        for name, jobs in shards.items():
-            if seconds_left <= 0 or soak.expected_seconds(name, passes) > seconds_left:
-                print(f"==> shard {name} does not fit in the remaining time", flush=True)
-                continue
-            prepared = len(self.prepare.done)
-            self.install(jobs)
-            if len(self.prepare.done) > prepared:
-                # A build has read the checkout again, so an edit up to here may be in the programs.
-                uncommitted += changed_since(commit)
-            start = time.monotonic()
-            passed = self.run_jobs(f"shard {name}", jobs)
-            seconds = time.monotonic() - start
-            seconds_left -= seconds
-            if not passed:
-                failed.append(name)
-            elif name == soak.FRESH_HOST and "COVEY_FRESH_HOST" in os.environ:
-                print(f"{name} passed, but is recorded only for its default release of Debian")
-            elif impact.select(uncommitted, tests_of(jobs)):
-                print(f"{name} passed, but is not recorded: uncommitted changes affect it")
-            else:
-                today = datetime.now(UTC).date().isoformat()
-                soak.record_pass(name, soak.Pass(commit, today, round(seconds * self.scale())))
-                print(f"{name} passed in {seconds:.0f} s; commit {soak.PASSES}")
-        if failed:
+        self.prepare.build(jobs, [])
+        self.install(jobs)
+        # An edit up to here may be in the programs.
+        uncommitted += changed_since(commit)
+        self.prepare.announce("shards")
+        end = time.monotonic() + limit
+
+        def fits(name: str) -> bool:
+            return time.monotonic() + soak.expected_seconds(name, passes) <= end + 1
+
+        unfinished: dict[str, list[Result]] = {name: [] for name in shards}
+        for results in slots.run_in_order(jobs, self.options.jobs, fits, Admission(len(os.sched_getaffinity(0)))):
+            self.keep(results)
+            name = results[0].job.shard
+            unfinished[name] += results
+            if all(job in [result.job for result in unfinished[name]] for job in shards[name]):
+                is_committed = not impact.select(uncommitted, tests_of(shards[name]))
+                self.finish_shard(name, unfinished.pop(name), commit if is_committed else None)
+        if unfinished:
+            print(f"==> did not fit in the time: {' '.join(unfinished)}")
+        if failed := dict.fromkeys(result.job.shard for result in self.results if result.failed):
             raise StageFailed(f"shard {', '.join(failed)}")
+
+    def finish_shard(self, name: str, results: list[Result], commit: str | None) -> None:
+        if any(result.failed for result in results):
+            outcome = "failed"
+        elif name == soak.FRESH_HOST and "COVEY_FRESH_HOST" in os.environ:
+            outcome = "passed, but is recorded only for its default release of Debian"
+        elif commit is None:
+            outcome = "passed, but is not recorded: uncommitted changes affect it"
+        else:
+            soak.record_pass(name, soak.Pass.of(results, commit, self.scale()))
+            outcome = f"passed; commit {soak.PASSES}"
+        self.prepare.announce(f"shard {name} {outcome}")
 
     def scale(self) -> float:
         return costs.scale([result.calibration for result in self.results])
@@ -136,8 +141,7 @@ class Session:
         # CI may keep only the end of the output.
         if summaries := [result.summary for result in self.results if result.failed]:
             print("Failed suites (./test --failed repeats their failures):", *summaries, sep="\n")
-        # The recorded costs do not include building a fixture.
-        if compares_costs and kept_fixtures() <= self.earlier_fixtures:
+        if compares_costs:
             recorded = costs.read()
             for name, cost in self.measured_costs().items():
                 if name in recorded and cost.cpu_seconds > recorded[name].cpu_seconds * 1.5 + 10:

@@ -6,14 +6,15 @@ import re
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import NamedTuple
 from xml.etree import ElementTree
 
 from gate import costs
-from gate.catalog import ALONE, END_SHARED_HOST, Job
+from gate.admission import Admission
+from gate.catalog import END_SHARED_HOST, Job
 from gate.process_cost import Cost, measure
 
 LOGS = Path(".build-test/logs")
@@ -56,7 +57,7 @@ def run_job(job: Job) -> Result:
     width = "1" if job.matches("^Covey(Machine|EtcdStore|Artifacts|QEMU)Tests") else "2"
     arguments = ["--filter", pattern, "--xunit-output", str(report), "--experimental-maximum-parallelization-width"]
     minutes = 60 if "COVEY_SOAK" in job.environment or "COVEY_COVERAGE" in os.environ else 20
-    if job.name == "CoveyHistoryTests":
+    if job.name.startswith("CoveyHistoryTests"):
         minutes += int(os.environ.get("COVEY_HISTORIES", "0")) // 2
     if job.matches(r"\.LongFreshHostTests/"):
         minutes = 240
@@ -71,6 +72,8 @@ def run_job(job: Job) -> Result:
         failed = job.tests
     spent = f"{cost.seconds:4} s {cost.cpu_seconds:4} CPU s {cost.boots:3} boots"
     lines = [f"{'FAIL' if failed else 'ok':4} {spent} {len(job.tests):4} tests  {job.name}"]
+    if cost.fixture_seconds:
+        lines[0] += f", after {cost.fixture_seconds} s for fixtures"
     if failed:
         failures = "\n".join(re.findall(FAILURE, log.read_text(errors="replace")))
         lines += [line[:800] for line in failures.splitlines()[:80]]
@@ -81,35 +84,49 @@ def run_job(job: Job) -> Result:
     return Result(job, failed, cost, calibration, "\n".join(lines[:6]))
 
 
-def run_in_slots(jobs: list[Job], slots: int) -> Iterator[Result]:
-    """A slot is a process that runs one job after another. Its suites share a daemon, which it ends last."""
+def run_in_slots(
+    jobs: list[Job], slots: int, fits: Callable[[str], bool] = lambda _: True, admission: Admission | None = None
+) -> Iterator[list[Result]]:
+    """A slot is a process that runs one job after another. Its suites of one shard share a daemon.
+
+    The result of the last of them comes with that of ending the daemon. A shard that no longer `fits` is left out.
+    """
     context = multiprocessing.get_context("fork")
     taken = context.Value("i", 0)
     reader, writer = context.Pipe(duplex=False)
     runner = os.getpid()
+
+    def is_left_out(index: int, has_left_out: bool) -> bool:
+        continues_shard = index > 0 and jobs[index - 1].shard == jobs[index].shard
+        return has_left_out if continues_shard else not fits(jobs[index].shard)
 
     def take() -> Job | None:
         # A slot outlives a runner that is killed.
         if os.getppid() != runner:
             return None
         with taken.get_lock():
+            first = taken.value
+            while taken.value < len(jobs) and is_left_out(taken.value, taken.value > first):
+                taken.value += 1
             taken.value += 1
             return jobs[taken.value - 1] if taken.value <= len(jobs) else None
 
-    def report(job: Job) -> None:
-        result = run_job(job)
-        # A long result takes several writes, which must not mix with those of another slot.
-        with taken.get_lock():
-            writer.send(result)
-
     def work(number: int) -> None:
         directory = os.environ["COVEY_TEST_SLOT"] = tempfile.mkdtemp(prefix="slot-", dir=os.environ["COVEY_TEST_CACHE"])
-        try:
-            while job := take():
-                report(job)
-        finally:
-            if os.listdir(directory):
-                report(Job(f"shared-host-{number}", {}, [END_SHARED_HOST]))
+        following = take()
+        while job := following:
+            results: list[Result] = []
+            following = None
+            try:
+                with admission.turn() if admission else nullcontext():
+                    results.append(run_job(job))
+                following = take()
+            finally:
+                if (following is None or following.shard != job.shard) and os.listdir(directory):
+                    results.append(run_job(Job(f"shared-host-{number}", {}, [END_SHARED_HOST], job.shard)))
+            # A long result takes several writes, which must not mix with those of another slot.
+            with taken.get_lock():
+                writer.send(results)
 
     workers = [context.Process(target=work, args=(number,)) for number in range(slots)]
     for worker in workers:
@@ -126,23 +143,27 @@ def run_in_slots(jobs: list[Job], slots: int) -> Iterator[Result]:
         sys.exit("error: a slot of the test runner failed, so results are missing")
 
 
+def run_in_order(
+    jobs: list[Job], slots: int, fits: Callable[[str], bool] = lambda _: True, admission: Admission | None = None
+) -> Iterator[list[Result]]:
+    """The jobs that need the whole host come last."""
+    LOGS.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(prefix="cvy-cache-", dir="/tmp") as cache:
+        os.chmod(cache, 0o755)
+        os.environ.update(COVEY_TEST_CACHE=cache, SWIFT_DETERMINISTIC_HASHING="1")
+        yield from run_in_slots([job for job in jobs if not job.is_alone()], slots, fits, admission)
+        yield from run_in_slots([job for job in jobs if job.is_alone()], 1, fits)
+
+
 def run(jobs: list[Job], slots: int) -> list[Result]:
     """Starts the short jobs first, then new ones and the longest, so that the run does not end on one core."""
-    LOGS.mkdir(parents=True, exist_ok=True)
     recorded = costs.read()
 
     def order(job: Job) -> tuple[bool, int]:
         seconds = recorded[job.name].seconds if job.name in recorded else sys.maxsize
         return seconds >= SHORT_SECONDS, -seconds
 
-    jobs = sorted(jobs, key=order)
-    results: list[Result] = []
-    with tempfile.TemporaryDirectory(prefix="cvy-cache-", dir="/tmp") as cache:
-        os.chmod(cache, 0o755)
-        os.environ.update(COVEY_TEST_CACHE=cache, SWIFT_DETERMINISTIC_HASHING="1")
-        results += run_in_slots([job for job in jobs if not job.matches(ALONE)], slots)
-        results += run_in_slots([job for job in jobs if job.matches(ALONE)], 1)
-    return results
+    return [result for results in run_in_order(sorted(jobs, key=order), slots) for result in results]
 
 
 @contextmanager

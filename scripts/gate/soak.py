@@ -1,5 +1,6 @@
 """The shards of the soak, and the record of their last passes."""
 
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
@@ -7,9 +8,12 @@ from gate import catalog
 from gate.catalog import Job, matching
 from gate.changes import Impact
 from gate.checkout import changed_since, git, is_ancestor, is_commit, read_columns, write_rows
+from gate.slots import Result
 
 PASSES = Path("Tests/soak-passes.txt")
-# On the reference host, without builds.
+REFERENCE_CORES = 2
+REFERENCE_SLOTS = 3
+# The limit of a shard's share.
 MOST_SECONDS = 20 * 60
 # This shard builds Covey with empty caches, so it is exempt from that limit.
 FRESH_HOST = "fresh-host"
@@ -35,7 +39,7 @@ LONG_SHARDS = {
     "docker-options": r"\.LongDockerAPITests/(comparison|mounts)",
     "docker-py": r"\.LongDockerAPITests/dockerPy",
     "docker-sharing": r"\.LongDockerAPITests/(sharing|sharedProject)",
-    "etcd": r"EtcdStoreTests\.(?!EtcdSoak|EtcdConformance)",
+    "etcd": r"\.Etcd(Condition|Coordination|Outage|Partition)Tests/|\.EtcdCertificateTests/ended\(",
     "etcd-chaos": r"\.EtcdSoakTests/",
     "etcd-conformance": r"\.EtcdConformanceTests/",
     "firecracker": r"\.LongFirecracker(Conformance)?Tests/",
@@ -46,7 +50,7 @@ LONG_SHARDS = {
     "firecracker-stacks": r"\.LongFirecrackerStackTests/",
     "firecracker-stress": r"\.LongFirecracker(Recovery|Resume)Tests/",
     FRESH_HOST: r"\.LongFreshHostTests/",
-    "histories": r"\.HistoryTests/(?!planIsAction|interrupted|obstructed)",
+    "histories": r"\.HistoryTests/histories\(",
     "histories-real": r"\.LongHistoryTests/",
     "kvm": r"\.LongKVMTests/",
     "kvm-devices": r"\.LongFirecrackerBenchmarkTests/devices",
@@ -59,9 +63,8 @@ LONG_SHARDS = {
     "overload": r"\.LongDockerAPITests/overloadedStarts",
     "overload-build": r"\.LongDockerAPITests/overloadedBuild",
     "overload-forks": r"\.LongDockerAPITests/overloadedForks",
-    "package": r"\.LongPackageTests/life",
+    "package": r"\.LongPackageTests/",
     "package-install": r"\.LongInstallTests/",
-    "package-reboot": r"\.LongPackageTests/reboot",
     "package-upgrade": r"\.LongPackageUpgradeTests/",
     "power": r"\.LongPowerTests/sqlite",
     "power-etcd": r"\.LongPowerTests/etcd",
@@ -91,13 +94,13 @@ LONG_SHARDS = {
     "stack-killed": r"\.LongStackBackupTests/killed",
     "stack-loss": r"\.LongStackBackupTests/stack",
     "stress-recovery": r"MachineTests\.(BusyHost|FaultPoint|Kill)Tests/|BootTests/busyHost",
-    "stress-sessions": r"MachineTests\.(Console|Copy|SSH|Workspace)Tests/",
-    "stress-storage": r"MachineTests\.(BootTemplate|Registry|Snapshot)Tests/",
     "tasks": r"\.BatchTests/life",
     "upgrade": r"\.Long(Cluster|Proxy)?UpgradeTests/",
     "wireguard": r"\.LongServiceTests/wireGuard",
 }
-# The variants of Tests/soak-only.txt that no shard above runs.
+# Other tests of the gate that have higher counts with COVEY_SOAK.
+RAISED = r"\.(ConsoleTests/console|CopyTests/tree|SSHTests/busybox|WorkspaceTests/git|BootTemplateTests/distinct)\("
+# Those, and the variants of Tests/soak-only.txt that no shard above runs.
 VARIANT_SHARDS = {
     "variants-1": r"^(?!CoveyMachineTests)",
     "variants-2": r"MachineTests\.[A-L]",
@@ -117,19 +120,33 @@ NAMES = sorted([*LONG_SHARDS, *VARIANT_SHARDS, *ON_ETCD_SHARDS, ASSERTIONS])
 class Pass(NamedTuple):
     commit: str
     date: str
+    # Both on the reference host, without builds and fixtures.
     seconds: int
+    # What the shard adds to a run of the whole soak, in which others fill its idle time.
+    share: int
+
+    @staticmethod
+    def of(results: list[Result], commit: str, scale: float) -> "Pass":
+        def share_of(result: Result) -> float:
+            if result.job.is_alone():
+                return result.cost.seconds
+            return max(result.cost.cpu_seconds / REFERENCE_CORES, result.cost.seconds / REFERENCE_SLOTS)
+
+        share = sum(map(share_of, results))
+        seconds = max(share, *(result.cost.seconds for result in results))
+        return Pass(commit, datetime.now(UTC).date().isoformat(), round(seconds * scale), round(share * scale))
 
 
 def shards(tests: list[str]) -> dict[str, list[Job]]:
-    found = {name: catalog.group(matching(tests, pattern), SOAK) for name, pattern in LONG_SHARDS.items()}
+    found = {name: catalog.group(matching(tests, pattern), SOAK, name) for name, pattern in LONG_SHARDS.items()}
     taken = {test for jobs in found.values() for test in tests_of(jobs)}
-    variants = [test for test in catalog.variants(tests) if test not in taken]
+    variants = sorted({*catalog.variants(tests), *matching(tests, RAISED)} - taken)
     for name, pattern in VARIANT_SHARDS.items():
-        found[name] = catalog.group(matching(variants, pattern), SOAK)
+        found[name] = catalog.group(matching(variants, pattern), SOAK, name)
     for name, pattern in ON_ETCD_SHARDS.items():
-        found[name] = catalog.group(matching(catalog.in_gate(tests), pattern), {"COVEY_TEST_STORE": "etcd"})
+        found[name] = catalog.group(matching(catalog.in_gate(tests), pattern), {"COVEY_TEST_STORE": "etcd"}, name)
     components = [test for test in catalog.in_gate(tests) if catalog.target_of(test) != catalog.END_TO_END]
-    found[ASSERTIONS] = catalog.group(components, {"COVEY_BUILD": "test"})
+    found[ASSERTIONS] = catalog.group(components, {"COVEY_BUILD": "test"}, ASSERTIONS)
     return found
 
 
@@ -138,8 +155,8 @@ def tests_of(jobs: list[Job]) -> list[str]:
 
 
 def read_passes() -> dict[str, Pass]:
-    rows = read_columns(PASSES, r"[0-9a-f]+ \S+ \d+")
-    return {name: Pass(commit, date, int(seconds)) for name, (commit, date, seconds) in rows.items()}
+    rows = read_columns(PASSES, r"[0-9a-f]+ \S+ \d+ \d+")
+    return {name: Pass(commit, date, *map(int, times)) for name, (commit, date, *times) in rows.items()}
 
 
 def expected_seconds(name: str, passes: dict[str, Pass]) -> int:
@@ -151,7 +168,7 @@ def expected_seconds(name: str, passes: dict[str, Pass]) -> int:
 
 def record_pass(name: str, passed: Pass) -> None:
     passes = read_passes() | {name: passed}
-    write_rows(PASSES, [f"{name:18} {row.commit} {row.date} {row.seconds:5}" for name, row in passes.items()])
+    write_rows(PASSES, [f"{name:19} {row.commit} {row.date} {row.seconds:5} {row.share:5}" for name, row in passes.items()])
 
 
 def stale(shards: dict[str, list[Job]], passes: dict[str, Pass], impact: Impact) -> list[str]:
@@ -183,8 +200,6 @@ def problems(tests: list[str], shards: dict[str, list[Job]], passes: dict[str, P
     for name, last in passes.items():
         if name not in shards:
             found.append(f"{PASSES}: there is no shard {name}; delete its row")
-        elif last.seconds > MOST_SECONDS and name != FRESH_HOST:
-            found.append(
-                f"{PASSES}: {name} took {last.seconds} s, over {MOST_SECONDS}; split it, or rerun on a quiet host"
-            )
+        elif last.share > MOST_SECONDS and name != FRESH_HOST:
+            found.append(f"{PASSES}: {name} has a share of {last.share} s, over {MOST_SECONDS}; split it")
     return found

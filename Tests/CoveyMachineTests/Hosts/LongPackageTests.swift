@@ -7,21 +7,15 @@ import Testing
 /// `COVEY_PACKAGE` and `COVEY_PACKAGE_NEXT` name two packages of rising versions, which `./test --soak` builds.
 @Suite("The Debian package on a host with systemd", .tags(.machine), .serialized)
 struct LongPackageTests {
-    @Test("it is installed, runs VMs with KVM within limits, is upgraded under them, and is removed")
+    @Test("it is installed, runs VMs with KVM within limits, survives a reboot, is upgraded under them, and is removed")
     func life() async throws {
         let next = try file("COVEY_PACKAGE_NEXT")
         try await withRunningVM { host in
+            try await goOn(host)
+            try await comeBack(host)
             try await withProxiedStream(host) { try await upgrade(host, next) }
             try await reload(host)
             try await remove(host)
-        }
-    }
-
-    @Test("its units allow a fork and a suspend, and VMs start again after a reboot")
-    func reboot() async throws {
-        try await withRunningVM { host in
-            try await goOn(host)
-            try await comeBack(host)
         }
     }
 
@@ -57,9 +51,6 @@ struct LongPackageTests {
 
     private func install(_ host: PackagedHost, _ package: String) async throws {
         try await host.take(package, as: "covey.deb")
-        // The build of a template starves the daemon on this host's one emulated CPU. LongKVMTests covers templates.
-        try await host.succeed(
-            "mkdir /etc/covey && printf 'machine:\\n  boot-templates: 0\\n' > /etc/covey/config.yaml")
         try await host.succeed(
             "cd /root && DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends ./covey.deb",
             limit: .seconds(300))

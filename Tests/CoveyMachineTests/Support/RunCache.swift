@@ -34,10 +34,11 @@ enum RunCache {
         let path = "\(root)/\(name)"
         if fileExists(path) { return path }
         try makeFolder(root, mode: 0o755)
+        // The runner does not count the time for which the lock file of a persistent fixture is open.
         let lock = open("\(path).lock", O_CREAT | O_RDWR | O_CLOEXEC, 0o600)
         guard lock >= 0 else { throw SystemError("open", "\(path).lock") }
         defer { close(lock) }
-        try await eventually("fixture \(name) is unlocked", within: .seconds(600)) {
+        try await eventually("fixture \(name) is unlocked", within: .seconds(3000)) {
             flock(lock, LOCK_EX | LOCK_NB) == 0
         }
         if !fileExists(path) {
