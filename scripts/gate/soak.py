@@ -56,7 +56,7 @@ LONG_SHARDS = {
     "kvm-devices": r"\.LongFirecrackerBenchmarkTests/devices",
     "manual-cluster": r"\.ManualTests/cluster",
     "manual-docker": r"\.LongDockerAPITests/manual",
-    "manual-howtos": r"\.ManualTests/howTos",
+    "manual-howtos": r"\.(Long)?ManualTests/howTos",
     "manual-sandbox": r"\.LongSandboxTests/manual",
     "memory": r"\.MemoryTests/filled",
     "migration": r"\.(QEMUMigration|LongMultiQueue)Tests/",

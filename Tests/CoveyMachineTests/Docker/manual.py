@@ -1,4 +1,4 @@
-"""The tutorials that build images."""
+"""The pages of the manual that build images."""
 
 import os
 
@@ -20,6 +20,9 @@ class Manual(Case):
 
     def test_tutorial(self):
         self.follow("TUTORIAL.md", "# Tutorial")
+
+    def test_how_to(self):
+        self.follow("HOWTO-docker.md", "## Example")
 
     def test_compose(self):
         self.follow("TUTORIAL-compose.md", "# A Compose project")

@@ -43,10 +43,13 @@ struct ManualTests {
     @Test("the example that opens each how-to prints what it shows")
     func howTos() async throws {
         let first = "docs/HOWTO-cluster.md"
+        // These need other clients or apt. `LongManualTests` and the modules `manual.py` run them.
+        let elsewhere = ["docker", "patching", "sandboxes", "ssh"].map { "docs/HOWTO-\($0).md" }
         var single: [String] = []
         var clustered: [String] = []
         for page in try await runScript(#"cd "$1"; ls docs/HOWTO-*.md"#, Programs.checkout).lines where page != first {
             let sections = try readText("\(Programs.checkout)/\(page)").split(separator: "\n## ")
+            guard !elsewhere.contains(page) else { continue }
             guard let example = sections.first(where: { $0.hasPrefix("Example\n") }) else { continue }
             if example.contains("\na$ ") { clustered.append(page) } else { single.append(page) }
         }
@@ -90,5 +93,22 @@ struct ManualTests {
             environment: ["PATH": "\(fixture.host.programs.folder):/usr/sbin:/usr/bin"], limit: .seconds(1500))
         print(outcome.text)
         try #require(outcome.code == 0, "\(outcome)")
+    }
+}
+
+@Suite("The manual's examples that fetch Debian's kernel", .tags(.machine), .host(networking: false))
+struct LongManualTests {
+    @Test("they print what they show")
+    func howTos() async throws {
+        let host = try await TestHost.current()
+        // The first imports the kernel whose tools disk has the SSH server.
+        for page in ["patching", "ssh"] {
+            let outcome = try await runProgram(
+                "\(Programs.checkout)/Tests/CoveyMachineTests/Manual/follow.py",
+                ["\(Programs.checkout)/docs/HOWTO-\(page).md", "## Example", "host=env COVEY_HOST=\(host.socket)"],
+                environment: ["PATH": "\(host.programs.folder):/usr/sbin:/usr/bin"], limit: .seconds(1500))
+            print(outcome.text)
+            try #require(outcome.code == 0, "\(outcome)")
+        }
     }
 }

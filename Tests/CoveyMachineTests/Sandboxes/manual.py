@@ -1,4 +1,4 @@
-"""The tutorial for sandboxes, against the sites of Internet/sites.py."""
+"""The tutorial and the how-to for sandboxes, against the sites of Internet/sites.py."""
 
 import os
 import subprocess
@@ -12,7 +12,13 @@ TESTS = Path(__file__).resolve().parents[1]
 
 class Manual(Case):
     def test_tutorial(self):
-        page = TESTS.parents[1] / "docs/TUTORIAL-sandbox.md"
+        self.follow("TUTORIAL-sandbox.md", "# An agent's sandbox with a secret")
+
+    def test_how_to(self):
+        self.follow("HOWTO-sandboxes.md", "## Example")
+
+    def follow(self, name, heading):
+        page = TESTS.parents[1] / "docs" / name
         host = f"host=env PATH={Path(sys.executable).parent}:{os.environ['PATH']}"
-        subprocess.check_call([TESTS / "Manual/follow.py", page, "# An agent's sandbox with a secret", host])
+        subprocess.check_call([TESTS / "Manual/follow.py", page, heading, host])
         self.assertEqual(covey("ps", "-aq") + covey("secret", "ls", "-q"), "")
