@@ -83,6 +83,27 @@ extension HistoryTests {
         }
     }
 
+    @Test("so is one whose restored record names a backup that has been removed")
+    func backupsOfRestored() async throws {
+        try await Scenario.with { scenario in
+            let fleet = scenario.fleet
+            for line in [
+                "vm create --name db \(Scenario.size) img", "vm stop db", "backup schedule db --every 1h --keep 1",
+            ] {
+                try await scenario.covey(line)
+            }
+            try await scenario.until("it is backed up") { $0.machines.allSatisfy { $0.holds(.backedUp) } }
+            try await scenario.covey("cluster backup \(fleet.directory)/records")
+            try await scenario.covey("backup schedule db --off")
+            for backup in try await scenario.backups() { try await scenario.covey("backup rm \(backup.id)") }
+            for host in fleet.hosts { try await fleet.apply(.stopDaemon, to: host) }
+            try await fleet.restore("\(fleet.directory)/records", on: "a")
+            for host in fleet.hosts { try await fleet.apply(.start, to: host) }
+            try await fleet.pass(.seconds(60))
+            #expect(try await scenario.backups().count == 1)
+        }
+    }
+
     @Test("a volume with unsaved writes and no VM is reported until its schedule is removed")
     func backupsWithoutMachine() async throws {
         try await Scenario.with { scenario in

@@ -38,8 +38,10 @@ final class BackupAudit: Sendable {
             return nil
         }
         guard let status = machine.status.backup, let last = status.scheduledAt else { return Self.interval }
-        // A recent backup of its own says as much as a listing. An inherited status has no generation.
-        if status.generation != nil, node.clock.now().since(last) < Self.interval { return Self.interval }
+        // A recent backup of its own says as much as a listing. An inherited status has no generation, and a restored
+        // one may name a backup that has been deleted since.
+        let isFirstHand: Bool = status.generation != nil && last >= schedule.retainsBefore ?? last
+        if isFirstHand, node.clock.now().since(last) < Self.interval { return Self.interval }
         let backups: [Backup]?
         do { backups = try await writer.list(schedule.store, in: Tenant(machine.metadata.tenant)) } catch let error
             as CoveyError
