@@ -71,7 +71,8 @@ class Upgrade(unittest.TestCase):
         package = os.environ["COVEY_PACKAGE_PREVIOUS"]
         self.a = Host(self.switch, "a", os.environ["ROOT"])
         needed = shlex.quote(run("dpkg-deb", "-f", package, "Depends"))
-        self.a.sh(f"apt-get update; apt-get satisfy -y --no-install-recommends etcd-server restic {needed}")
+        recommended = "etcd-server restic ca-certificates"
+        self.a.sh(f"apt-get update; apt-get satisfy -y --no-install-recommends {recommended} {needed}")
         self.a.sh("mkdir /etc/covey; echo COVEY_GUEST_KERNEL_ARGUMENTS=norandmaps >/etc/covey/environment")
         self.a.write("/etc/covey/ca.pem", (self.switch.directory / "ca.pem").read_text())
         self.a.write("/etc/covey/config.yaml", "guest:\n  ca: /etc/covey/ca.pem\n")
