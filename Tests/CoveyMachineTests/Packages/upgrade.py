@@ -143,8 +143,9 @@ class Upgrade(unittest.TestCase):
                 self.assertEqual(self.runs(), before)
                 self.assertEqual(self.redis("get basket"), "apples")
                 self.sql(f"insert into upgraded values ('{host.name}')")
-        for host in self.hosts:
-            self.assertEqual(host.programs(), ["/usr/lib/covey/covey-daemon", "/usr/lib/covey/covey-guard"])
+        # The egress proxy is a second process of the daemon's program. The old one exits after its last connection.
+        current = {"/usr/lib/covey/covey-daemon", "/usr/lib/covey/covey-guard"}
+        eventually(lambda: all(set(host.programs()) == current for host in self.hosts))
         eventually(lambda: not self.a.read("cluster status")["warnings"])
 
     def check_tasks(self):
