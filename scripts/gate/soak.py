@@ -168,7 +168,8 @@ def expected_seconds(name: str, passes: dict[str, Pass]) -> int:
 
 def record_pass(name: str, passed: Pass) -> None:
     passes = read_passes() | {name: passed}
-    write_rows(PASSES, [f"{name:19} {row.commit} {row.date} {row.seconds:5} {row.share:5}" for name, row in passes.items()])
+    rows = [f"{name:19} {row.commit} {row.date} {row.seconds:5} {row.share:5}" for name, row in passes.items()]
+    write_rows(PASSES, rows)
 
 
 def stale(shards: dict[str, list[Job]], passes: dict[str, Pass], impact: Impact) -> list[str]:
