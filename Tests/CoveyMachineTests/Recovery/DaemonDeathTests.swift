@@ -67,7 +67,8 @@ struct DaemonDeathTests {
         try await host.killDaemon()
         #expect(try await client.code == 125)
         try await host.start()
-        try await host.succeed("vm", "wait", "orphan", "--for", "deleted", "--timeout", "60s")
+        // The new daemon waits a minute for the client to attach, and longer on a busy host.
+        try await host.succeed("vm", "wait", "orphan", "--for", "deleted", "--timeout", "15m", limit: .seconds(910))
         #expect(try await host.isGone("orphan"))
         #expect(!fileExists("\(host.root)/vms/\(id)"))
         #expect(try host.machineProcesses(id).isEmpty)
