@@ -51,6 +51,7 @@ struct LongPackageTests {
 
     private func install(_ host: PackagedHost, _ package: String) async throws {
         try await host.take(package, as: "covey.deb")
+        try await host.succeed("mkdir /etc/covey && touch /etc/covey/config.yaml")
         try await host.succeed(
             "cd /root && DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends ./covey.deb",
             limit: .seconds(300))
