@@ -67,8 +67,7 @@ struct DaemonDeathTests {
         try await host.killDaemon()
         #expect(try await client.code == 125)
         try await host.start()
-        // The new daemon waits a minute for the client to attach, and longer on a busy host.
-        try await host.succeed("vm", "wait", "orphan", "--for", "deleted", "--timeout", "15m", limit: .seconds(910))
+        try await host.succeed("vm", "wait", "orphan", "--for", "deleted", "--timeout", "60s")
         #expect(try await host.isGone("orphan"))
         #expect(!fileExists("\(host.root)/vms/\(id)"))
         #expect(try host.machineProcesses(id).isEmpty)
