@@ -21,6 +21,7 @@ package final class ExecChannel: Sendable {
         var hasExitedItself = false
         var isLost = false
         var isFlushing = false
+        var wasAttached = false
         /// The end of the journal, and how far each attached follower has read, as sums of both streams' offsets.
         var recorded: Int64 = 0
         var attached: [UInt64: Int64] = [:]
@@ -148,8 +149,8 @@ package final class ExecChannel: Sendable {
     /// Whether somebody follows it.
     var isFollowed: Bool { state.withLock { !$0.followers.isEmpty } }
 
-    /// Whether somebody does, or did.
-    var wasFollowed: Bool { state.withLock { $0.nextFollower > 0 } }
+    /// Whether a client has ever attached. Reading the logs does not count.
+    var wasAttached: Bool { state.withLock { $0.wasAttached } }
 
     /// Moves the recording, under those who follow it.
     func move(to path: String, isRemovedAtEnd: Bool) async throws {
@@ -211,7 +212,10 @@ package final class ExecChannel: Sendable {
         let id = state.withLock { state in
             state.nextFollower += 1
             state.followers.insert(state.nextFollower)
-            if attached { state.attached[state.nextFollower] = 0 }
+            if attached {
+                state.attached[state.nextFollower] = 0
+                state.wasAttached = true
+            }
             return state.nextFollower
         }
         return ExecFollower(channel: self, id: id, changes: progress.subscribe())
