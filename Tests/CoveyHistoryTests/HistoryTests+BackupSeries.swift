@@ -104,6 +104,38 @@ extension HistoryTests {
         }
     }
 
+    @Test("a restored stack and volume lose their backup status only if the backup is gone", arguments: [true, false])
+    func backupsOfRestoredStack(isRemoved: Bool) async throws {
+        try await Scenario.with { scenario in
+            let fleet = scenario.fleet
+            try await scenario.apply("stack: shop\nmachines:\n  app: { image: img, memory: 128M, disk: 32M }\n")
+            for line in [
+                "volume create data --size 16M", "vm create --name db \(Scenario.size) --volume data:/data img",
+                "vm stop db", "backup schedule db --every 10h --keep 1",
+                "backup schedule --stack shop --every 10h --keep 1",
+            ] { try await scenario.covey(line) }
+            let ofStack = try await scenario.eventually("the stack's backup") { _ in
+                try await scenario.backups("--stack shop").first
+            }
+            try await scenario.until("db is backed up") { $0.machines.contains { $0.holds(.backedUp) } }
+            let ofVolume = try #require(try await scenario.backups("db").first)
+            try await scenario.covey("vm rm db")
+            try await fleet.pass(.seconds(5))
+            try await scenario.covey("cluster backup \(fleet.directory)/records")
+            try await scenario.covey("backup schedule --stack shop --off")
+            if isRemoved { for backup in [ofStack, ofVolume] { try await scenario.covey("backup rm \(backup.id)") } }
+            for host in fleet.hosts { try await fleet.apply(.stopDaemon, to: host) }
+            try await fleet.restore("\(fleet.directory)/records", on: "a")
+            for host in fleet.hosts { try await fleet.apply(.start, to: host) }
+            try await fleet.pass(.seconds(120))
+            let ids = try await scenario.backups("--stack shop").map(\.id)
+            #expect(ids.count == 1)
+            #expect(ids.contains(ofStack.id) != isRemoved)
+            let volume = try #require(try await scenario.volume("data").status.backups)
+            #expect((volume.unsavedSince != nil) == isRemoved)
+        }
+    }
+
     @Test("a volume with unsaved writes and no VM is reported until its schedule is removed")
     func backupsWithoutMachine() async throws {
         try await Scenario.with { scenario in

@@ -23,7 +23,11 @@ final class BackupAudit: Sendable {
     }
 
     /// Runs until it is cancelled.
-    func run() async throws { try await loop.run { try await self.reconcile($0) } }
+    func run() async throws {
+        async let restored: Void = auditRestored()
+        try await loop.run { try await self.reconcile($0) }
+        try await restored
+    }
 
     func observe(_ machine: VirtualMachine) {
         let id = machine.metadata.id
@@ -38,18 +42,59 @@ final class BackupAudit: Sendable {
             return nil
         }
         guard let status = machine.status.backup, let last = status.scheduledAt else { return Self.interval }
-        // A recent backup of its own says as much as a listing. An inherited status has no generation, and a restored
-        // one may name a backup that has been deleted since.
-        let isFirstHand: Bool = status.generation != nil && last >= schedule.retainsBefore ?? last
+        // A recent backup of its own says as much as a listing. An inherited status has no generation.
+        let isFirstHand: Bool = status.generation != nil && !status.predatesRestore(of: schedule)
         if isFirstHand, node.clock.now().since(last) < Self.interval { return Self.interval }
-        let backups: [Backup]?
-        do { backups = try await writer.list(schedule.store, in: Tenant(machine.metadata.tenant)) } catch let error
-            as CoveyError
-        {
-            node.logger.warning("cannot list a backup store", metadata: ["vm": "\(id)", "error": "\(error)"])
-            return Self.interval
-        }
+        let backups = try await list(schedule.store, in: machine.metadata.tenant)
         if let backups, try await repositories.backupRequests.compare(machine, with: backups) { scheduler.wake(id) }
         return Self.interval
+    }
+
+    /// Stacks and volumes have no audit of their own, so their restored statuses are compared when a daemon starts.
+    private func auditRestored() async throws {
+        while try await !node.overOutages({ try await compareRestored() }) { try await node.clock.sleep(Self.interval) }
+    }
+
+    /// Returns whether every store could be listed.
+    private func compareRestored() async throws -> Bool {
+        let requests = repositories.backupRequests
+        var listings: [[String]: [Backup]?] = [:]
+        func backups(in store: String, of tenant: String) async throws -> [Backup]? {
+            if let known = listings[[tenant, store]] { return known }
+            let listed = try await list(store, in: tenant)
+            listings.updateValue(listed, forKey: [tenant, store])
+            return listed
+        }
+        for stack in try await repositories.stacks.list().items {
+            guard let schedule = stack.spec.backups, stack.status.backup.predatesRestore(of: schedule),
+                let listed = try await backups(in: schedule.store, of: stack.metadata.tenant)
+            else { continue }
+            try await requests.compare(stack, with: listed)
+        }
+        for volume in try await repositories.volumes.list().items {
+            guard let kept = volume.status.backups, kept.status?.predatesRestore(of: kept.schedule) == true,
+                let listed = try await backups(in: kept.schedule.store, of: volume.metadata.tenant)
+            else { continue }
+            try await requests.compare(volume, with: listed)
+        }
+        return listings.values.allSatisfy { $0 != nil }
+    }
+
+    /// Nil if the store, or a part of it, cannot be read.
+    private func list(_ store: String, in tenant: String) async throws -> [Backup]? {
+        do {
+            return try await writer.list(store, in: Tenant(tenant))
+        } catch let error as CoveyError {
+            node.logger.warning("cannot list a backup store", metadata: ["store": "\(store)", "error": "\(error)"])
+            return nil
+        }
+    }
+}
+
+extension BackupStatus {
+    /// Whether it came with restored records, and so may name a backup that has been deleted since.
+    fileprivate func predatesRestore(of schedule: BackupSchedule) -> Bool {
+        guard let scheduledAt, let restoredAt = schedule.retainsBefore else { return false }
+        return scheduledAt < restoredAt
     }
 }

@@ -63,6 +63,33 @@ package struct BackupRequests: Sendable {
         return true
     }
 
+    /// The same for a stack.
+    package func compare(_ stack: StackRecord, with backups: [Backup]) async throws {
+        guard let claimed = stack.status.backup.scheduledAt,
+            !backups.contains(where: {
+                $0.isOfWholeStack && $0.stack?.series == stack.spec.series && $0.takenAt >= claimed
+            })
+        else { return }
+        try await Stacks(core: core).change(try Tenant(stack.metadata.tenant), stack.metadata.name) { record in
+            if record.status.backup.scheduledAt == claimed { record.status.backup.forgetLastBackup() }
+        }
+    }
+
+    /// Marks a volume's writes as unsaved if its store lacks the last backup of the VM that gave it up.
+    package func compare(_ volume: Volume, with backups: [Backup]) async throws {
+        guard let claimed = volume.status.backups?.status?.scheduledAt,
+            !backups.contains(where: { $0.takenAt >= claimed && $0.volumeIDs.contains(volume.metadata.id) })
+        else { return }
+        _ = try await ifFound {
+            try await Volumes(core).updateStatus(volume.metadata.id) { [now = core.now()] status in
+                guard var kept = status.backups, kept.status?.scheduledAt == claimed else { return }
+                kept.status = nil
+                kept.unsavedSince = kept.unsavedSince ?? now
+                status.backups = kept
+            }
+        }
+    }
+
     /// Changes a VM's backup status and its condition, on whichever node it is now. A deleted VM is no error.
     package func record(for id: MachineID, _ change: @Sendable (inout BackupStatus?) -> Void = { _ in }) async throws {
         let machines = Machines(core)

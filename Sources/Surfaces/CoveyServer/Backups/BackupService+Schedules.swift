@@ -56,29 +56,8 @@ extension BackupService {
         // One backup too many is better than a claim that cannot be checked.
         let backups = (try? await engine.list(access))?.backups.filter(\.isComplete).map(\.backup) ?? []
         for machine in machines { try await repositories.backupRequests.compare(machine, with: backups) }
-        for stack in stacks {
-            guard let claimed = stack.status.backup.scheduledAt,
-                !backups.contains(where: {
-                    $0.isOfWholeStack && $0.stack?.series == stack.spec.series && $0.takenAt >= claimed
-                })
-            else { continue }
-            try await repositories.stacks.change(tenant, stack.metadata.name) {
-                if $0.status.backup.scheduledAt == claimed { $0.status.backup.forgetLastBackup() }
-            }
-        }
-        for volume in volumes {
-            guard let claimed = volume.status.backups?.status?.scheduledAt,
-                !backups.contains(where: { $0.takenAt >= claimed && $0.volumeIDs.contains(volume.metadata.id) })
-            else { continue }
-            _ = try await ifFound {
-                try await repositories.volumes.updateStatus(volume.metadata.id) { [now = repositories.now()] status in
-                    guard var kept = status.backups, kept.status?.scheduledAt == claimed else { return }
-                    kept.status = nil
-                    kept.unsavedSince = kept.unsavedSince ?? now
-                    status.backups = kept
-                }
-            }
-        }
+        for stack in stacks { try await repositories.backupRequests.compare(stack, with: backups) }
+        for volume in volumes { try await repositories.backupRequests.compare(volume, with: backups) }
     }
 
     /// Nil removes the schedule.
