@@ -66,6 +66,11 @@ class SoakTests(Checkout):
         self.shards[soak.FRESH_HOST] = self.shards["run"]
         self.assertEqual(soak.problems(self.tests, self.shards, {soak.FRESH_HOST: at(self.first, 5000)}), [])
 
+    def test_the_total_is_limited_without_the_fresh_host(self):
+        passes = {"docker": at(self.first, soak.MOST_TOTAL_SECONDS), soak.FRESH_HOST: at(self.first, 5000)}
+        self.assertIsNone(soak.excess(passes))
+        self.assertIn("sum to 21601 s", soak.excess(passes | {"fork": at(self.first, 1)}))
+
     def test_the_assertions_shard_takes_the_unoptimised_build(self):
         shards = soak.shards(self.tests)
         with mock.patch.dict(os.environ, COVEY_BUILD="release"):

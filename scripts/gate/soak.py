@@ -15,7 +15,9 @@ REFERENCE_CORES = 2
 REFERENCE_SLOTS = 3
 # The limit of a shard's share.
 MOST_SECONDS = 20 * 60
-# This shard builds Covey with empty caches, so it is exempt from that limit.
+# The limit of their sum, for a release.
+MOST_TOTAL_SECONDS = 6 * 3600
+# This shard builds Covey with empty caches, so it is exempt from those limits.
 FRESH_HOST = "fresh-host"
 FRESH_HOST_SECONDS = 60 * 60
 SOAK = {"COVEY_SOAK": "1"}
@@ -191,6 +193,14 @@ def not_passed_between(previous: str, release: str, names: list[str], passes: di
         return is_ancestor(commit, release) and is_ancestor(previous, commit) and not is_ancestor(commit, previous)
 
     return [name for name in names if name not in passes or not is_between(passes[name].commit)]
+
+
+def excess(passes: dict[str, Pass]) -> str | None:
+    """Says by how much the whole soak is too long; None if it is not."""
+    total = sum(last.share for name, last in passes.items() if name != FRESH_HOST)
+    if total <= MOST_TOTAL_SECONDS:
+        return None
+    return f"{PASSES}: the shares sum to {total} s, over {MOST_TOTAL_SECONDS}"
 
 
 def problems(tests: list[str], shards: dict[str, list[Job]], passes: dict[str, Pass]) -> list[str]:
