@@ -8,8 +8,8 @@ tested_swift=6.3
 build_packages=(git pkg-config g++ libc6-dev libsqlite3-dev libarchive-dev zlib1g-dev binutils rsync python3
     libncurses6 libuuid1 curl libxml2-utils ca-certificates tzdata)
 run_packages=(qemu-system-x86 qemu-system-common qemu-utils e2fsprogs busybox-static mmdebstrap kmod libsqlite3-0 nftables
-    debian-archive-keyring ca-certificates etcd-server restic libjs-xterm node-xterm libnss-myhostname)
-test_packages=(tmux protobuf-compiler libprotobuf-dev python3 jq xz-utils zstd gzip lz4 procps util-linux xfsprogs
+    debian-archive-keyring ca-certificates etcd-server restic libjs-xterm node-xterm libnss-myhostname procps)
+test_packages=(tmux protobuf-compiler libprotobuf-dev python3 jq xz-utils zstd gzip lz4 util-linux xfsprogs
     cpio docker-registry skopeo umoci iproute2 apache2-utils openssl dpkg-dev attr libcap2-bin curl
     etcd-client musl musl-tools openssh-client iptables shellcheck python3-venv python3-yaml python3-grpcio
     python3-protobuf python3-seccomp)

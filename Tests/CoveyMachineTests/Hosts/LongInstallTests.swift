@@ -4,7 +4,8 @@ import Testing
 
 @Suite("The Debian package on a minimal Debian without Swift", .tags(.machine), .serialized)
 struct LongInstallTests {
-    @Test("on Debian 12 it runs a VM at once, keeps it through restarts of the units and an upgrade, and is purged")
+    @Test(
+        "on Debian 12 it runs a VM at once, keeps it through restarts and an upgrade, and is removed, as is quickstart")
     func debian12() async throws { try await runOnDebian("bookworm", "fresh") }
 
     @Test("on Debian 13 it does the same")

@@ -1,11 +1,13 @@
 """The README's package route, on the minimal Debian in ROOT."""
 
 import os
+import shutil
 import time
 import unittest
 
-from hosts import Host, Switch, eventually
+from hosts import HERE, Host, Switch, eventually
 
+CHECKOUT = HERE.parents[2]
 BOOT_ID = "covey exec box cat /proc/sys/kernel/random/boot_id"
 
 
@@ -27,6 +29,7 @@ class Fresh(unittest.TestCase):
             self.restart_units(host)
             self.upgrade(host)
             self.purge(host)
+            self.uninstall_quickstart(host, package)
 
     def restart_units(self, host):
         """A name rule starts the egress proxy, which must outlive the units as the VM does."""
@@ -48,5 +51,24 @@ class Fresh(unittest.TestCase):
 
     def purge(self, host):
         host.sh("apt-get purge -y covey")
+        self.assert_removed(host)
+
+    def uninstall_quickstart(self, host, package):
+        """The manual's commands, with VMs that `vm rm` does not reach, refuses, or has replaced."""
+        shutil.copytree(CHECKOUT / "scripts", host.root / "root/source/scripts")
+        shutil.copy(CHECKOUT / "quickstart", host.root / "root/source")
+        # mmdebstrap adds it to an image of another release than the host's.
+        host.relay("security.debian.org", 80, "127.0.0.3")
+        self.assertIn("\nID=debian\n", host.sh(f"source/quickstart --package {host.take(package)}"))
+        host.sh("covey kernel share; covey tenant create team; covey --tenant team vm create --name other busybox")
+        host.sh("covey service create --name web --min-ready 0s busybox sleep 900")
+        host.sh("covey vm create --name kept --egress example.test:443 busybox; covey vm protect kept")
+        section = (CHECKOUT / "docs/HOWTO-operating.md").read_text().partition("## Uninstalling")[2]
+        host.write("/root/uninstall", section.split("```sh\n")[1].split("```")[0])
+        host.sh("bash uninstall")
+        self.assert_removed(host)
+        self.assertEqual(host.sh("ip -o link show type bridge"), "")
+
+    def assert_removed(self, host):
         self.assertEqual(host.programs("covey|qemu"), [])
         self.assertEqual(host.sh("nft list tables; find /etc /usr /var /run /sys/fs/cgroup -name 'covey*'"), "")
