@@ -220,6 +220,8 @@ class WireGuard(unittest.TestCase):
         covey(re.search(r"^covey (network .*)$", page, re.MULTILINE)[1])
         covey(re.search(r"^covey (service create .*) nginx$", page, re.MULTILINE)[1] + " one")
         self.assertEqual(served(), {"one"})
+        request, status = re.search(r"^(curl .*)# prints: (.*)$", page, re.MULTILINE).groups()
+        self.assertEqual(shell("switch", f"export no_proxy='*'; {request}").strip(), status)
         for name in names():
             covey(f"exec {name} -- truncate -s 4M /site/big")
         with traffic():
