@@ -166,7 +166,7 @@ struct LongPackageTests {
                 try await host.lines("covey exec one -- cat /tmp/echoed || true").count > count + 1
             }
         }
-        let proxies = "grep -hs egress-proxy /proc/[0-9]*/cgroup"
+        let proxies = "cat /proc/[0-9]*/cgroup 2>/dev/null | grep egress-proxy"
         try await expectEchoes()
         #expect(try await host.succeed("covey vm connections one").text.contains("no secret is sent"))
         #expect(try await host.lines(proxies).count == 1)
