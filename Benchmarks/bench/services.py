@@ -50,6 +50,16 @@ def wait_until(what: str, condition: Callable[[], bool]) -> None:
         time.sleep(1)
 
 
+def longest_pause(seconds: float) -> tuple[float, float]:
+    """Idles, and returns the length and the start of this process's longest wait for the host."""
+    end = time.time() + seconds
+    longest = (0.0, 0.0)
+    while (start := time.time()) < end:
+        time.sleep(0.05)
+        longest = max(longest, (time.time() - start - 0.05, start))
+    return longest
+
+
 def time_failing(programs: str) -> float:
     with LocalCluster(programs) as cluster:
         cluster.covey("b", "service", "create", "-q", "--name", "web", "--replicas", "3", *SERVER)
@@ -59,8 +69,9 @@ def time_failing(programs: str) -> float:
             time.sleep(2)
             cut = time.time()
             cluster.script("off", "a")
-            time.sleep(35)
+            pause, paused_at = longest_pause(35)
             failures = json.loads(traffic.communicate(timeout=60)[0])["failures"]
+        print(f"  the host's longest pause was {pause:.2f} s, at {paused_at - cut:.1f} s", file=sys.stderr)
         for start, reason in failures:
             print(f"  a request failed at {start - cut:.1f} s: {reason}", file=sys.stderr)
         return float(max([cut, *(start for start, _reason in failures)]) - cut)
