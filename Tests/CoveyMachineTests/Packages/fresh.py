@@ -5,7 +5,7 @@ import shutil
 import time
 import unittest
 
-from hosts import HERE, Host, Switch, eventually
+from hosts import HERE, Host, Switch, eventually, run
 
 CHECKOUT = HERE.parents[2]
 BOOT_ID = "covey exec box cat /proc/sys/kernel/random/boot_id"
@@ -67,7 +67,7 @@ class Fresh(unittest.TestCase):
         host.write("/root/uninstall", section.split("```sh\n")[1].split("```")[0])
         host.sh("bash uninstall")
         self.assert_removed(host)
-        self.assertEqual(host.sh("ip -o link show type bridge"), "")
+        self.assertEqual(run("ip", "-n", host.namespace, "link", "show", "type", "bridge"), "")
 
     def assert_removed(self, host):
         self.assertEqual(host.programs("covey|qemu"), [])
