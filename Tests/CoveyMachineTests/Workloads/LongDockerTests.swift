@@ -26,7 +26,8 @@ struct LongDockerTests {
             let ours = try await host.run(run + ["docker", "probe.sh"])
             try #require(theirs.code == 0 && ours.code == 0, "\(theirs) \(ours)")
             #expect(ProbeReport(theirs).values["mount:/"] == "overlay")
-            #expect(try ProbeReport(ours).undocumentedDifferences(from: ProbeReport(theirs)) == [])
+            let undocumented = try ProbeReport(ours).undocumentedDifferences(from: ProbeReport(theirs))
+            #expect(undocumented == [])
         }
         try await host.succeed("stop", "--timeout", "60s", "engine")
         #expect(try await host.inspect("engine").status.exitCode == 0)

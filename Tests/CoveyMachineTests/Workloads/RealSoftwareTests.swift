@@ -97,7 +97,8 @@ struct RealSoftwareTests {
                 "run", "--rm", "--hostname", "probe", "-u", uid, "-e", "PROBED=1", image, "probe.sh", limit: pulling))
         let theirs = ProbeReport(try await host.succeed("run", "--rm", image, "under-crun.py", uid))
         #expect(theirs.values.count > 70 && theirs.values["id:Pid"] == "\t1")
-        #expect(try ours.undocumentedDifferences(from: theirs) == [])
+        let undocumented = try ours.undocumentedDifferences(from: theirs)
+        #expect(undocumented == [])
         // crun runs inside a VM and inherits these, so the comparison alone would not notice a change.
         #expect(
             ours.values["signal:SigIgn"] == "0000000000000000" && ours.values["signal:SigBlk"] == "0000000000000000")
