@@ -107,10 +107,17 @@ struct LongDamageTests {
         }
         try await TestHost.with(store: .given, start: false, templates: false) { host in
             try await runScript(#"mount -o loop "$1" "$2"; rm -rf "$2/run""#, "\(disk).cut", host.root)
-            try await host.start()
+            // Only the new boot ID tells the daemon that a run's files, which are not flushed, may be incomplete.
+            let boot = """
+                cat /proc/sys/kernel/random/uuid >"$0"; mount --bind "$0" /proc/sys/kernel/random/boot_id; exec "$@"
+                """
+            let isolated = ["unshare", "--mount", "--propagation", "slave"]
+            try await host.start(under: isolated + ["sh", "-ec", boot, "\(host.folder)/boot-id"])
             #expect(try await host.succeed("logs", "job").text == "result\n")
-            try await eventually("db has lost its run") { try await host.inspect("db").status.phase == "failed" }
-            try await host.succeed("start", "db")
+            try await eventually("db runs again", within: .seconds(120)) {
+                let machine = try await host.inspect("db")
+                return machine.isReady && machine.status.runGeneration == 2
+            }
             #expect(try await host.succeed("exec", "db", "cat", "/file", "/data/file").lines == ["copied", "copied"])
         }
     }
