@@ -114,10 +114,8 @@ struct LongDamageTests {
             let isolated = ["unshare", "--mount", "--propagation", "slave"]
             try await host.start(under: isolated + ["sh", "-ec", boot, "\(host.folder)/boot-id"])
             #expect(try await host.succeed("logs", "job").text == "result\n")
-            try await eventually("db runs again", within: .seconds(120)) {
-                let machine = try await host.inspect("db")
-                return machine.isReady && machine.status.runGeneration == 2
-            }
+            try await eventually("db has a new run") { try await host.inspect("db").status.runGeneration == 2 }
+            try await host.succeed("vm", "wait", "db", "--for", "ready")
             #expect(try await host.succeed("exec", "db", "cat", "/file", "/data/file").lines == ["copied", "copied"])
         }
     }
