@@ -1,5 +1,6 @@
 import CoveyHistories
 import CoveyModel
+import Synchronization
 import Testing
 
 // A volume's backups outlive its VM.
@@ -126,7 +127,13 @@ extension HistoryTests {
             if isRemoved { for backup in [ofStack, ofVolume] { try await scenario.covey("backup rm \(backup.id)") } }
             for host in fleet.hosts { try await fleet.apply(.stopDaemon, to: host) }
             try await fleet.restore("\(fleet.directory)/records", on: "a")
+            // The first comparison cannot store its result.
+            let etcd = try #require(fleet as? SimulatedFleet).etcd
+            etcd.fullFor.withLock { $0 = "stack" }
             for host in fleet.hosts { try await fleet.apply(.start, to: host) }
+            try await fleet.pass(.seconds(20))
+            #expect(try await scenario.backups("--stack shop").map(\.id) == (isRemoved ? [] : [ofStack.id]))
+            etcd.fullFor.withLock { $0 = nil }
             try await fleet.pass(.seconds(120))
             let ids = try await scenario.backups("--stack shop").map(\.id)
             #expect(ids.count == 1)

@@ -13,6 +13,8 @@ final class SimulatedEtcd: Sendable {
     private let current = Mutex<(store: MemoryStore, expiry: Task<Void, any Error>)?>(nil)
     /// Whether each member reaches the others.
     let votes = Mutex<[String: Bool]>([:])
+    /// Writes of the keys that contain this text fail for lack of space.
+    let fullFor = Mutex<String?>(nil)
 
     var now: Timestamp { base.advanced(by: clock.now.offset) }
     var hasQuorum: Bool { votes.withLock { $0.values.count(where: \.self) * 2 > $0.count } }

@@ -23,7 +23,7 @@ final class SimulatedFleet: Fleet {
     let directory = "/tmp/cvy-h-\(UInt32.random(in: .min ... .max))"
     let hosts: [String]
     let backups = SimulatedBackupEngine()
-    private let etcd = SimulatedEtcd()
+    let etcd = SimulatedEtcd()
     private let nodes: [SimulatedNode]
     private let found = Mutex<Violation?>(nil)
     private let launched = Mutex<[Task<Void, Never>]>([])

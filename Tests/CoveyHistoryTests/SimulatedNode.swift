@@ -170,6 +170,7 @@ final class SimulatedNode: Sendable {
         let link = StoreLink(
             to: isMember ? etcd.store : MemoryStore(), clock: etcd.clock,
             isReachable: { [self] in !isMember || etcd.hasQuorum && state.withLock { !$0.isCut } },
+            hasSpace: { [etcd] key in etcd.fullFor.withLock { $0 }.map { !key.text.contains($0) } ?? true },
             onCall: { [self] in
                 let left = state.withLock { state in
                     state.callsLeft? -= 1

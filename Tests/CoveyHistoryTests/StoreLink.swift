@@ -8,13 +8,20 @@ final class StoreLink: Store {
     private let store: MemoryStore
     private let clock: ManualClock
     private let isReachable: @Sendable () -> Bool
+    private let hasSpace: @Sendable (StoreKey) -> Bool
     private let onCall: @Sendable () -> Void
     private let isDead = Atomic(false)
 
     init(
         to store: MemoryStore, clock: ManualClock, isReachable: @escaping @Sendable () -> Bool,
-        onCall: @escaping @Sendable () -> Void
-    ) { (self.store, self.clock, self.isReachable, self.onCall) = (store, clock, isReachable, onCall) }
+        hasSpace: @escaping @Sendable (StoreKey) -> Bool, onCall: @escaping @Sendable () -> Void
+    ) {
+        self.store = store
+        self.clock = clock
+        self.isReachable = isReachable
+        self.hasSpace = hasSpace
+        self.onCall = onCall
+    }
 
     /// The daemon was killed: nothing more gets through, not even its clean-up.
     func kill() { isDead.store(true, ordering: .sequentiallyConsistent) }
@@ -49,7 +56,12 @@ final class StoreLink: Store {
     }
 
     func transact(_ transaction: Transaction) async throws -> TransactionResult {
-        try await call { try await store.transact(transaction) }
+        try await call {
+            for case .put(let key, _, _) in transaction.success where !hasSpace(key) {
+                throw CoveyError(.exhausted, "the store is out of space")
+            }
+            return try await store.transact(transaction)
+        }
     }
 
     func currentRevision() async throws -> Revision { try await call { try await store.currentRevision() } }

@@ -12,6 +12,8 @@ final class BackupAudit: Sendable {
     private let writer: BackupWriter
     private let scheduler: BackupScheduler
     private let loop: ControllerLoop<VirtualMachine>
+    /// Stacks and volumes have no audit of their own, so their restored statuses are compared when a daemon starts.
+    private let restoredLoop: ControllerLoop<Node>
     private let followed = Mutex<Set<MachineID>>([])
 
     init(_ node: NodeContext, repositories: Repositories, writer: BackupWriter, scheduler: BackupScheduler) {
@@ -20,11 +22,13 @@ final class BackupAudit: Sendable {
         self.writer = writer
         self.scheduler = scheduler
         loop = ControllerLoop(node)
+        restoredLoop = ControllerLoop(node, retryDelay: .seconds(60))
     }
 
     /// Runs until it is cancelled.
     func run() async throws {
-        async let restored: Void = auditRestored()
+        restoredLoop.enqueue(node.id)
+        async let restored: Void = restoredLoop.run { _ in try await self.compareRestored() ? nil : Self.interval }
         try await loop.run { try await self.reconcile($0) }
         try await restored
     }
@@ -48,11 +52,6 @@ final class BackupAudit: Sendable {
         let backups = try await list(schedule.store, in: machine.metadata.tenant)
         if let backups, try await repositories.backupRequests.compare(machine, with: backups) { scheduler.wake(id) }
         return Self.interval
-    }
-
-    /// Stacks and volumes have no audit of their own, so their restored statuses are compared when a daemon starts.
-    private func auditRestored() async throws {
-        while try await !node.overOutages({ try await compareRestored() }) { try await node.clock.sleep(Self.interval) }
     }
 
     /// Returns whether every store could be listed.
