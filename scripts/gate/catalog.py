@@ -27,7 +27,7 @@ NOT_QUICK = (
     r"|\.QEMU(Conformance|DriverBoot|DriverFailure|Migration|Network|State)Tests/"
 )
 # These keep two cores busy by themselves.
-ALONE = r"\.(BusyHost|LongFork|LongFreshHost|LongPackage)Tests/|\.ExecTests/eight\(|APITests/overloaded"
+ALONE = r"\.(BusyHost|LongFork|LongFreshHost)Tests/|\.ExecTests/eight\(|APITests/overloaded"
 # This one counts the descriptors of its process.
 ALONE += r"|\.WholeTests/manyInterfaces\("
 # The gate gives these a few seconds to make progress. In the soak they have minutes, and mostly wait.
