@@ -56,14 +56,14 @@ class Workstation(Host):
 
     def relay_downloads(self):
         """git and pip get what they get on the real host: through a tunnel, with its CAs and its mirrors."""
-        self.switch.start("python3", "-B", HERE / "tunnel.py", self.path("/srv/tunnel"))
-        eventually(self.path("/srv/tunnel").exists)
-        self.sh("systemd-run --socket-property ListenStream=127.0.0.2:3128 /usr/lib/systemd/systemd-socket-proxyd /srv/tunnel")
-        shutil.copy("/etc/ssl/certs/ca-certificates.crt", self.path("/srv/ca.crt"))
-        self.write("/etc/pip.conf", "[global]\nproxy = http://127.0.0.2:3128\ncert = /srv/ca.crt\n")
+        self.switch.start("python3", "-B", HERE / "tunnel.py", self.path("/opt/tunnel"))
+        eventually(self.path("/opt/tunnel").exists)
+        self.sh("systemd-run --socket-property ListenStream=127.0.0.2:3128 /usr/lib/systemd/systemd-socket-proxyd /opt/tunnel")
+        shutil.copy("/etc/ssl/certs/ca-certificates.crt", self.path("/opt/ca.crt"))
+        self.write("/etc/pip.conf", "[global]\nproxy = http://127.0.0.2:3128\ncert = /opt/ca.crt\n")
         git = ["git", "config", "--file", self.path("/etc/gitconfig"), "--add"]
         run(*git, "http.https://github.com.proxy", "http://127.0.0.2:3128")
-        run(*git, "http.https://github.com.sslCAInfo", "/srv/ca.crt")
+        run(*git, "http.https://github.com.sslCAInfo", "/opt/ca.crt")
         rewrites = [line.split() for line in run("git", "config", "--get-regexp", r"^url\.", check=False).splitlines()]
         for key, value in rewrites:
             run(*git, key, value)
