@@ -1,11 +1,15 @@
 """What Covey's bridge, tap and firewall cost, in a network namespace of our own."""
 import re
+import signal
 import subprocess
 import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
 
+from .daemon import Daemon
 from .defaults import default_daemon
-from .figures import against
-from .namespaces import namespace
+from .figures import Figure, against
 
 # Runs in the namespace: seconds for so many bytes from or to a port of the machine.
 MOVE = """
@@ -35,72 +39,88 @@ for _ in range(500):
 print(statistics.median(turns))
 """
 
+SINK = 5001
+SOURCE = 5002
+ECHO = 5003
+SERVERS = {SINK: "sh -c 'cat > /dev/null'", SOURCE: "cat /dev/zero", ECHO: "cat"}
+BYTES = 64 << 20
 
-def network(_, rounds, programs):
-    """Bytes per second and round trips between the host and a machine over Covey's bridge, tap and firewall.
-    Clock: in the host's program, connection open, first to last byte (64 MiB); a round trip of one byte on an open
-    connection, the median of 500.
-    Reference: a bridge by hand without a rule of a firewall, with the very same QEMU and guest: its tap is moved over
-    while the daemon stands still. network-set-up: the stage `network` of a start (tap, addresses, firewall, names)
-    against three calls of ip(8) for tap, bridge and up."""
-    with namespace() as pid:
-        enter = ["nsenter", f"--net=/proc/{pid}/ns/net", "--"]
 
-        def here(*words):
-            done = subprocess.run([*enter, *words], capture_output=True, text=True, timeout=120)
-            if done.returncode != 0:
-                raise SystemExit(f"error: {' '.join(words)}: {done.stderr.strip()[-500:]}")
-            return done.stdout
+class Server:
+    """A VM that serves those ports, and the network namespace of its daemon."""
 
-        with default_daemon(programs, pid) as daemon:
-            daemon.start("model")
-            address = daemon.machine("model")["status"]["addresses"][0]
-            for port, words in ((5001, "nc -ll -p 5001 -e sh -c 'cat > /dev/null'"),
-                                (5002, "nc -ll -p 5002 -e cat /dev/zero"), (5003, "nc -ll -p 5003 -e cat")):
-                daemon.run("exec", "-d", "model", "--", "sh", "-c", words)
-            time.sleep(1)
+    def __init__(self, daemon: Daemon) -> None:
+        self.daemon = daemon
+        self.address = daemon.start("server")["status"]["addresses"][0]
+        for port, program in SERVERS.items():
+            daemon.run("exec", "-d", "server", "--", "sh", "-c", f"nc -ll -p {port} -e {program}")
+        time.sleep(1)
+        self.bridge = self.find(r"^\d+: ([^:@]+)", "link", "show", "type", "bridge")
 
-            def measure():
-                rates = {}
-                for name, port, way in (("to", 5001, "send"), ("from", 5002, "take")):
-                    count = 64 << 20
-                    rates[name] = [count / float(here("python3", "-c", MOVE, address, str(port), str(count), way)) / 1e6
-                                   for _ in range(rounds)]
-                rates["round-trip"] = [
-                    float(here("python3", "-c", TURN, address, "5003")) for _ in range(rounds)]
-                return rates
+    def run(self, *words: str) -> str:
+        done = subprocess.run([*self.daemon.enter, *words], capture_output=True, text=True, timeout=120, check=False)
+        if done.returncode != 0:
+            raise SystemExit(f"error: {' '.join(words)}: {done.stderr.strip()[-500:]}")
+        return done.stdout
 
-            ours = measure()
-            tap = re.search(r"(t[0-9a-f]{14})[@:]", here("ip", "-o", "link", "show", "up"))[1]
-            gateway = re.search(r"inet ([\d./]+)", here("ip", "-o", "address", "show", "type", "bridge"))[1]
-            made, hand = [], []
-            for turn in range(rounds):
-                daemon.start(f"m{turn}")
-                stages = daemon.machine(f"m{turn}")["status"]["timeline"]
-                made.append(next(one["milliseconds"] for one in stages if one["stage"] == "network"))
-                daemon.run("vm", "rm", "-f", f"m{turn}", limit=120)
-                start = time.monotonic()
-                here("sh", "-c", "ip tuntap add dev hand0 mode tap && ip link set hand0 master "
-                     "$(ip -o link show type bridge | sed 's/^[0-9]*: \\([^:@]*\\).*/\\1/' | head -1) && "
-                     "ip link set hand0 up")
-                hand.append((time.monotonic() - start) * 1000)
-                here("ip", "link", "delete", "hand0")
-            # By hand from here on: nothing of Covey's is left in the way, and nobody puts it back.
-            daemon.process.send_signal(19)
-            try:
-                here("sh", "-c",
-                     f"nft flush ruleset; ip link add hand type bridge; ip link set {tap} master hand; "
-                     f"for b in $(ip -o link show type bridge | sed 's/^[0-9]*: \\([^:@]*\\).*/\\1/' | grep -v hand); "
-                     f"do ip address flush dev $b; done; ip link set hand up; ip address add {gateway} dev hand")
-                # Until the guest's next packet the new bridge does not know where it is.
-                here("python3", "-c", TURN, address, "5003")
-                theirs = measure()
-            finally:
-                daemon.process.send_signal(18)
-            # A round trip has one figure: ping's own mean.
+    def find(self, pattern: str, *words: str) -> str:
+        return str(re.findall(pattern, self.run("ip", "-o", *words))[0])
+
+    def rate(self, port: int, direction: str) -> float:
+        return BYTES / float(self.run("python3", "-c", MOVE, self.address, str(port), str(BYTES), direction)) / 1e6
+
+    def round_trip(self) -> float:
+        return float(self.run("python3", "-c", TURN, self.address, str(ECHO)))
+
+    def time_set_up(self) -> tuple[float, float]:
+        """Milliseconds of the stage `network` of a start, and of adding a tap with ip(8)."""
+        stages = self.daemon.start("other")["status"]["timeline"]
+        self.daemon.run("vm", "rm", "-f", "other", limit=120)
+        start = time.monotonic()
+        commands = ("tuntap add dev hand0 mode tap", f"link set hand0 master {self.bridge}", "link set hand0 up")
+        self.run("sh", "-ec", "; ".join(f"ip {command}" for command in commands))
+        by_hand = (time.monotonic() - start) * 1000
+        self.run("ip", "link", "delete", "hand0")
+        return next(stage["milliseconds"] for stage in stages if stage["stage"] == "network"), by_hand
+
+    @contextmanager
+    def on_plain_bridge(self) -> Iterator[None]:
+        """Removes the firewall and moves the tap to a new bridge. The daemon is stopped, or it would undo that."""
+        assert self.daemon.process is not None
+        tap = self.find(r"(t[0-9a-f]{14})[@:]", "link", "show", "up")
+        gateway = self.find(r"inet ([\d./]+)", "address", "show", "dev", self.bridge)
+        self.daemon.process.send_signal(signal.SIGSTOP)
+        try:
+            self.run(
+                "sh",
+                "-ec",
+                f"nft flush ruleset; ip link add hand type bridge; ip link set {tap} master hand; "
+                f"ip address flush dev {self.bridge}; ip link set hand up; ip address add {gateway} dev hand",
+            )
+            # The new bridge learns the guest's port from its next packet.
+            self.round_trip()
+            yield
+        finally:
+            self.daemon.process.send_signal(signal.SIGCONT)
+
+
+def network(_: None, rounds: int, programs: str) -> list[Figure]:
+    """TCP between the host and a VM. Reference: a second VM on a bridge without a firewall, in turns."""
+    with default_daemon(programs) as first, default_daemon(programs) as second:
+        ours = Server(first)
+        plain = Server(second)
+
+        def compare(name: str, measure: Callable[[Server], float], unit: str, better: str) -> Figure:
+            pairs = [(measure(ours), measure(plain)) for _pair in range(5 * rounds)]
+            measured, reference = zip(*pairs, strict=True)
+            figure: Figure = against(name, measured, reference, unit, "a bridge by hand", better=better)
+            return figure
+
+        made, by_hand = zip(*(ours.time_set_up() for _round in range(rounds)), strict=True)
+        with plain.on_plain_bridge():
             return [
-                against("network-set-up", made, hand, "ms", "ip(8) by hand, without a firewall"),
-                against("network-to-machine", ours["to"], theirs["to"], "MB/s", "a bridge by hand"),
-                against("network-from-machine", ours["from"], theirs["from"], "MB/s", "a bridge by hand"),
-                against("network-round-trip", ours["round-trip"], theirs["round-trip"], "ms", "a bridge by hand"),
+                against("network-set-up", made, by_hand, "ms", "ip(8) by hand, without a firewall"),
+                compare("network-to-machine", partial(Server.rate, port=SINK, direction="send"), "MB/s", "more"),
+                compare("network-from-machine", partial(Server.rate, port=SOURCE, direction="take"), "MB/s", "more"),
+                compare("network-round-trip", Server.round_trip, "ms", "less"),
             ]
