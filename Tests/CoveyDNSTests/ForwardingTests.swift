@@ -22,11 +22,11 @@ import Testing
         defer { reactor.shutdown() }
         let upstream = try FakeUpstream("127.\(block).9.9", reactor, answer)
         let settings = NamesSettings(
-            host: nil, port: testPort, upstreams: .fixed([upstream.endpoint]), limits: limits, patience: patience,
+            host: nil, port: try testPort, upstreams: .fixed([upstream.endpoint]), limits: limits, patience: patience,
             interval: .milliseconds(50))
         try await withServer(fixture, settings, listener: listener, policies: policies) { server, reactor in
             let client = try Client(
-                "127.\(block).1.10", asks: SocketEndpoint(try address("127.\(block).1.1"), port: testPort), reactor)
+                "127.\(block).1.10", asks: SocketEndpoint(try address("127.\(block).1.1"), port: try testPort), reactor)
             try await body(server, client, upstream, reactor)
         }
         await upstream.end()
@@ -139,10 +139,10 @@ import Testing
         let block = freshBlock()
         var fixture = Fixture()
         _ = try fixture.network(1, block: "127.\(block).1.0/24")
-        let gateway = SocketEndpoint(try address("127.\(block).1.1"), port: testPort)
+        let gateway = SocketEndpoint(try address("127.\(block).1.1"), port: try testPort)
         // The only server is ourselves.
         let settings = NamesSettings(
-            host: nil, port: testPort, upstreams: .fixed([gateway]), interval: .milliseconds(50))
+            host: nil, port: try testPort, upstreams: .fixed([gateway]), interval: .milliseconds(50))
         try await withServer(fixture, settings) { server, reactor in
             let client = try Client("127.\(block).1.10", asks: gateway, reactor)
             #expect(try await client.ask("a.example").code == .serverFailure)

@@ -2,6 +2,7 @@ import CoveyDNS
 import CoveyModel
 import CoveyNetwork
 import CoveySystem
+import CoveyTesting
 import Synchronization
 import Testing
 
@@ -15,8 +16,12 @@ func freshBlock() -> Int {
     }
 }
 
-/// Ports of our own: high, and other ones in each run.
-let testPort = UInt16.random(in: 20000...60000)
+private let reservedPort = Result { try reservePorts() }
+
+/// The port of every DNS server in this process.
+var testPort: UInt16 {
+    get throws { try reservedPort.get() }
+}
 
 /// A names service on loopback addresses that runs as long as a test's body.
 func withServer<T>(

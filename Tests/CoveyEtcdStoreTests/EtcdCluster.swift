@@ -2,7 +2,7 @@ internal import CoveyEtcdStore
 internal import CoveyModel
 internal import CoveyStore
 internal import CoveySystem
-internal import Glibc
+internal import CoveyTesting
 internal import Subprocess
 
 /// Real etcd members on loopback, for one test.
@@ -102,27 +102,9 @@ func withEtcd<T: Sendable>(
     return try outcome.get()
 }
 
-/// Ports of loopback that nobody listens on.
+/// Ports for members, which keep them across restarts.
 func freePorts(_ count: Int) throws -> [Int] {
-    var sockets: [Int32] = []
-    defer { for socket in sockets { close(socket) } }
-    var ports: [Int] = []
-    for _ in 0..<count {
-        let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-        sockets.append(descriptor)
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
-        var size = socklen_t(MemoryLayout<sockaddr_in>.size)
-        let bound = withUnsafeMutablePointer(to: &address) { pointer in
-            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { pointer in
-                bind(descriptor, pointer, size) == 0 && getsockname(descriptor, pointer, &size) == 0
-            }
-        }
-        guard bound else { throw SystemError("bind", "a port of loopback") }
-        ports.append(Int(UInt16(bigEndian: address.sin_port)))
-    }
-    return ports
+    try (0..<count).map { _ in Int(try reservePorts()) }
 }
 
 /// Runs a tool, and gives what it printed.

@@ -2,8 +2,8 @@ internal import CoveyEtcdStore
 internal import CoveyModel
 internal import CoveyStore
 internal import CoveySystem
+internal import CoveyTesting
 internal import CoveyVMM
-internal import Glibc
 internal import Synchronization
 internal import Testing
 
@@ -31,7 +31,7 @@ final class MemberHost: Sendable {
     init(_ place: String, address: String) throws {
         self.place = place
         self.address = address
-        port = try freePairOfPorts()
+        port = Int(try reservePorts(2))
         folder = MemberFolder("\(place)/etcd", user: 0x6000_FFFF)
     }
 
@@ -213,28 +213,4 @@ func withHosts<T: Sendable>(
     }
     try removeTree(folder)
     return try outcome.get()
-}
-
-/// Two ports in a row that nobody listens on, at any address.
-private func freePairOfPorts() throws -> Int {
-    for _ in 0..<100 {
-        // Below those that connections get by themselves: a member that ends comes back to its own.
-        let port = Int.random(in: 6000..<16000) * 2
-        if isFree(port), isFree(port + 1) { return port }
-    }
-    throw CoveyError(.exhausted, "there are no two free ports in a row")
-}
-
-private func isFree(_ port: Int) -> Bool {
-    let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-    defer { close(descriptor) }
-    var address = sockaddr_in()
-    address.sin_family = sa_family_t(AF_INET)
-    address.sin_port = UInt16(port).bigEndian
-    address.sin_addr.s_addr = 0
-    return withUnsafePointer(to: &address) { pointer in
-        pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { pointer in
-            bind(descriptor, pointer, socklen_t(MemoryLayout<sockaddr_in>.size)) == 0
-        }
-    }
 }

@@ -1,6 +1,7 @@
 import CoveyGuestProtocol
 import CoveyModel
 import CoveySystem
+import CoveyTesting
 import Glibc
 import Testing
 
@@ -61,9 +62,7 @@ import Testing
     func tcp() async throws {
         try await withAgent { agent in
             let address = try #require(IPAddress("127.0.0.1"))
-            let free = try listenTCP(SocketEndpoint(address, port: 0))
-            let number = try port(free.raw)
-            try free.close()
+            let number = try reservePorts()
             let session = try await configure(agent, Probe(.tcp(port: number), period: .milliseconds(100)))
             var listener: Int32 = -1
             let reasons = await reasons(session) { _ in

@@ -1,5 +1,6 @@
 import CoveyModel
 import CoveySystem
+import CoveyTesting
 import Glibc
 import Testing
 
@@ -55,7 +56,8 @@ struct OwnClusterTests {
     }
 
     private func live(_ hosts: [TestHost]) async throws {
-        let ports = try (0..<3).map { _ in try freePort() }
+        // A member's peers connect to the port after its own.
+        let ports = try (0..<3).map { _ in try reservePorts(2) }
         let authority = "\(hosts[0].folder)/authority"
         for (index, host) in hosts.enumerated() {
             var text =

@@ -1,5 +1,6 @@
 import CoveyModel
 import CoveySystem
+import CoveyTesting
 import Glibc
 import Synchronization
 
@@ -14,7 +15,8 @@ final class TestEtcd: Sendable {
     ///
     /// - Parameter enter: The words that begin a command in a network of the test's own.
     init(_ folder: String, enter: [String] = []) throws {
-        let (client, peer) = (try freePort(), try freePort())
+        let client = Int(try reservePorts(2))
+        let peer = client + 1
         self.client = client
         self.folder = folder
         arguments =
@@ -64,21 +66,4 @@ final class TestEtcd: Sendable {
         try running.send(SIGKILL)
         _ = try await running.end(within: .seconds(30))
     }
-}
-
-/// A port of loopback that nobody listens on.
-func freePort() throws -> Int {
-    let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-    defer { close(descriptor) }
-    var address = sockaddr_in()
-    address.sin_family = sa_family_t(AF_INET)
-    address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
-    var size = socklen_t(MemoryLayout<sockaddr_in>.size)
-    let bound = withUnsafeMutablePointer(to: &address) { pointer in
-        pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { pointer in
-            bind(descriptor, pointer, size) == 0 && getsockname(descriptor, pointer, &size) == 0
-        }
-    }
-    guard bound else { throw SystemError("bind", "a port of loopback") }
-    return Int(UInt16(bigEndian: address.sin_port))
 }
