@@ -4,14 +4,17 @@ import ctypes
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 CLONE_NEWNET = 0x40000000
+# The words before a command that is to run in a new namespace, which has none of the host's settings.
+CREATE = ["unshare", "--net", str(Path(__file__).resolve().parents[2] / "scripts/reset-network")]
 
 
 @contextmanager
 def namespace() -> Iterator[int]:
     """The pid of a process whose network has only loopback. It ends with the runner at the latest."""
-    command = ["unshare", "--net", "sh", "-c", "ip link set lo up && echo && exec cat"]
+    command = [*CREATE, "sh", "-c", "ip link set lo up && echo && exec cat"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
         if not holder.stdout or not holder.stdout.readline():
             raise SystemExit("error: cannot create a network namespace")

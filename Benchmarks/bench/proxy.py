@@ -9,7 +9,7 @@ from pathlib import Path
 from .daemon import Daemon
 from .defaults import default_daemon
 from .figures import Figure, against
-from .namespaces import namespace
+from .namespaces import CREATE, namespace
 
 SITES = Path(__file__).parents[2] / "Tests/CoveyMachineTests/Internet/sites.py"
 # Only the ports of a secret's hosts are diverted.
@@ -22,7 +22,7 @@ def start_sites(stack: contextlib.ExitStack, host: int, directory: str) -> None:
     link = "ip address add 203.0.113.{}/24 dev wan; ip link set wan up"
     script = f'ip link add wan type veth peer name wan netns {host}; {link.format(1)}; exec python3 "$0" serve "$1"'
     server = stack.enter_context(
-        subprocess.Popen(["unshare", "--net", "sh", "-ec", script, SITES, directory], stdout=subprocess.PIPE)
+        subprocess.Popen([*CREATE, "sh", "-ec", script, SITES, directory], stdout=subprocess.PIPE)
     )
     stack.callback(server.kill)
     if not server.stdout or not server.stdout.readline():

@@ -23,8 +23,8 @@ final class Host: Sendable {
     let network: HostNetwork
 
     private init(sparePool: Int) async throws {
-        namespace = try await NetworkNamespace.make()
-        world = try await NetworkNamespace.make()
+        namespace = try await NetworkNamespace.withDefaults()
+        world = try await NetworkNamespace.withDefaults()
         instance = InstanceID(random: .random(in: .min ... .max))
         folder = "/tmp/cvy-hostnet-\(instance)"
         network = HostNetwork(instance: instance, folder: folder, sparePool: sparePool, namespace: namespace)

@@ -46,7 +46,7 @@ final class Machine: Sendable {
         self.interface = interface
         let given = await host.network.tap(interface.key)
         let tap = try #require(name ?? given)
-        namespace = try await NetworkNamespace.make()
+        namespace = try await NetworkNamespace.withDefaults()
         // The descriptors are handed over to the ends right away.
         let outer = try await host.namespace.run { try TapDevice.open(tap).release() }
         let inner = try await namespace.run {

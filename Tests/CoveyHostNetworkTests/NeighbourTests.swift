@@ -141,7 +141,7 @@ struct NeighbourTests {
     }
 
     private func namespace(behind link: String, of host: Host, _ address: String) async throws -> NetworkNamespace {
-        let other = try await NetworkNamespace.make()
+        let other = try await NetworkNamespace.withDefaults()
         try await host.namespace.run {
             var netlink = try NetlinkSocket()
             try netlink.perform(.newPair(link, "eth0", in: other.descriptor.raw), link)

@@ -16,7 +16,7 @@ import Testing
     }
 
     @Test("it can be opened as soon as it is created") func created() async throws {
-        let link = try await NetworkNamespace.make().run {
+        let link = try await NetworkNamespace.withDefaults().run {
             try TapDevice.make("inherited0", owner: 0) { try Self.inherit("inherited0") }
             try TapDevice.setOwner("inherited0", 1234)
             var netlink = try NetlinkSocket()
@@ -26,7 +26,7 @@ import Testing
     }
 
     @Test("it is gone as soon as its creation has failed") func failed() async throws {
-        let links = try await NetworkNamespace.make().run {
+        let links = try await NetworkNamespace.withDefaults().run {
             do {
                 try TapDevice.make("inherited1", owner: 0) {
                     try Self.inherit("inherited1")

@@ -17,6 +17,7 @@ package final class PrivateNetwork: Sendable {
             // Glibc's module leaves both out.
             let unshare = unsafeBitCast(try Self.function("unshare"), to: Unshare.self)
             try check("unshare", "network") { unshare(Self.newNetwork) }
+            try Self.resetSettings()
             return SharedDescriptor(try openFile("/proc/thread-self/ns/net", .readOnly))
         }
     }
@@ -38,21 +39,27 @@ package final class PrivateNetwork: Sendable {
     /// otherwise than with 0.
     @discardableResult
     package func shell(_ script: String) async throws -> String {
-        try await run {
-            let file = "/tmp/cvy-shell-\(UInt32.random(in: .min ... .max))"
-            defer { unlink(file) }
-            var pid = pid_t()
-            let arguments = ["/bin/sh", "-ec", "exec >\(file) 2>&1\n\(script)"]
-            var argv: [UnsafeMutablePointer<CChar>?] = arguments.map { strdup($0) } + [nil]
-            defer { for case let text? in argv { free(text) } }
-            let result = posix_spawn(&pid, "/bin/sh", nil, nil, &argv, environ)
-            guard result == 0 else { throw SystemError("posix_spawn", "/bin/sh", errno: result) }
-            var status: Int32 = 0
-            try check("waitpid", "sh") { waitpid(pid, &status, 0) }
-            let text = try readText(file)
-            guard status == 0 else { throw CoveyError(.failure, "\(script): \(text)") }
-            return text
-        }
+        try await run { try Self.execute(script) }
+    }
+
+    /// Gives the calling thread's new namespace the kernel's default settings, instead of those that it has inherited from the
+    /// host. Blocks. Tests run at the top of the checkout.
+    package static func resetSettings() throws { _ = try execute("exec scripts/reset-network") }
+
+    private static func execute(_ script: String) throws -> String {
+        let file = "/tmp/cvy-shell-\(UInt32.random(in: .min ... .max))"
+        defer { unlink(file) }
+        var pid = pid_t()
+        let arguments = ["/bin/sh", "-ec", "exec >\(file) 2>&1\n\(script)"]
+        var argv: [UnsafeMutablePointer<CChar>?] = arguments.map { strdup($0) } + [nil]
+        defer { for case let text? in argv { free(text) } }
+        let result = posix_spawn(&pid, "/bin/sh", nil, nil, &argv, environ)
+        guard result == 0 else { throw SystemError("posix_spawn", "/bin/sh", errno: result) }
+        var status: Int32 = 0
+        try check("waitpid", "sh") { waitpid(pid, &status, 0) }
+        let text = try readText(file)
+        guard status == 0 else { throw CoveyError(.failure, "\(script): \(text)") }
+        return text
     }
 
     private static func function(_ name: String) throws -> UnsafeMutableRawPointer {

@@ -47,6 +47,7 @@ class Switch(contextlib.ExitStack):
         namespace = f"{self.directory.name}-{name}"
         run("ip", "netns", "add", namespace)
         self.callback(run, "ip", "netns", "delete", namespace)
+        run("ip", "netns", "exec", namespace, HERE.parents[2] / "scripts/reset-network")
         return namespace
 
     def ip(self, line, namespace=None):

@@ -3,4 +3,5 @@
 #
 #   COVEY=PROGRAM KERNEL=PACKAGE run.sh sqlite|etcd
 set -euo pipefail
-exec unshare --mount --net python3 -B "$(dirname "$0")/cuts.py" "$@"
+here=$(dirname "$0")
+exec unshare --mount --net "$here/../../../scripts/reset-network" python3 -B "$here/cuts.py" "$@"

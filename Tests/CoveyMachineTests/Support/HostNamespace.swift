@@ -7,6 +7,9 @@ struct HostNamespace: Sendable {
     /// After this many seconds the processes of an abandoned host exit.
     static let lifetime = "7200"
 
+    /// The words before a command that is to run in a new namespace, which has none of the host's settings.
+    static let create = ["/usr/bin/unshare", "--net", "\(Programs.checkout)/scripts/reset-network"]
+
     private let holder: ProcessFacts
 
     /// The words before a command that is to run in it.
@@ -22,7 +25,7 @@ struct HostNamespace: Sendable {
         let record = "\(directory)/namespace"
         if let recorded = read(record) { return recorded }
         let script = "ip link set lo up; cat /proc/$$/stat >\(record); exec sleep \(lifetime)"
-        _ = try Child(["/usr/bin/unshare", "--net", "/bin/sh", "-ec", script], log: "\(record).log")
+        _ = try Child(create + ["/bin/sh", "-ec", script], log: "\(record).log")
         try await eventually("the namespace of \(directory) exists") { read(record) != nil }
         guard let created = read(record) else { throw CoveyError(.failure, "the namespace of \(directory) is gone") }
         return created

@@ -29,7 +29,7 @@ final class TestNetwork: Sendable {
         try makeFolder(folder)
         let log = "\(folder)/log"
         try writeFileAtomically("\(folder)/names.json", Array("{}".utf8), mode: 0o644)
-        func namespace() throws -> Child { try Child(["/usr/bin/unshare", "--net", "sleep", "1800"], log: log) }
+        func namespace() throws -> Child { try Child(HostNamespace.create + ["sleep", "1800"], log: log) }
         inside = try namespace()
         outside = try namespace()
         // unshare(1) becomes the program once the namespace is there.

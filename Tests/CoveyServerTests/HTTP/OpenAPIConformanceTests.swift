@@ -27,7 +27,8 @@ struct OpenAPIConformanceTests {
         guard getenv(Self.marker) == nil else { return try await fuzz() }
         let output = try await run(
             [
-                "\(Self.marker)=1", "unshare", "--net", "sh", "-ec", #"ip link set lo up; exec "$@""#, "sh",
+                "\(Self.marker)=1", "unshare", "--net", "scripts/reset-network",
+                "sh", "-ec", #"ip link set lo up; exec "$@""#, "sh",
                 try linkTarget("/proc/self/exe"), "--testing-library", "swift-testing", "--filter",
                 "OpenAPIConformanceTests/conformance",
             ])
