@@ -29,6 +29,9 @@ struct ReleasedDataTests {
         let hasClients = try Released.isRelease(release, atLeast: "1cb9dce")
         // Secrets, services, backups of VMs, shared kernels and built templates.
         let hasWorkloads = try Released.isRelease(release, atLeast: "47a6ef1")
+        // A stack with its backup and a copy, a sleeping VM, and the trash.
+        let hasStacks = try Released.isRelease(release, atLeast: "787e199e")
+        if hasStacks { try await renewTrash(host) }
 
         let handle = try readFile("\(host.folder)/handle.json")
         let decoded = try JSONDecoder().decode(MachineHandle.self, from: Data(handle))
@@ -47,6 +50,11 @@ struct ReleasedDataTests {
         try await expectRecordedOutput(host)
         if hasClients { try await expectRecordedResponses(host) }
         if hasWorkloads { try await checkWorkloads(host) }
+        if hasStacks {
+            try await expectTrash(host)
+            try await expectSleeper(host)
+            try await expectStacks(host)
+        }
 
         // The sample's kernel files are empty, so the disks are read from an export instead of being booted.
         try await host.succeed("snapshot", "import", "\(host.folder)/snapshot", "imported")
@@ -111,6 +119,54 @@ struct ReleasedDataTests {
         let api = try await e2bAPI(host)
         _ = try await curl(host, ["--request", "DELETE", "--header", api.header, "\(api.url)/templates/web"])
         #expect(try await host.succeed("snapshot", "ls", "--tenant", "agents", "-q").lines == ["prepared"])
+    }
+
+    /// The trash keeps an entry for a year at most, which a sample outlives.
+    private func renewTrash(_ host: TestHost) async throws {
+        let renew = #"sed -Ei "s/\"at\":\"[^\"]+\"/\"at\":\"$(date -u +%FT%T.000Z)\"/" "$1"/vms/.trash/*/trash.json"#
+        try await runScript(renew, host.root)
+    }
+
+    /// A revert has put a root disk and a volume there, with a line that the live ones lack.
+    private func expectTrash(_ host: TestHost) async throws {
+        let rows = try await host.succeed("trash", "ls").lines
+        for (entry, name) in [("vm editor", "editor-before"), ("volume drafts", "drafts-before")] {
+            let row = try #require(rows.first { $0.contains(entry) }, "\(rows)")
+            #expect(row.contains("reverted to snapshot early"))
+            try await host.succeed("trash", "restore", String(row.prefix { $0 != " " }), "--as", name)
+        }
+        #expect(try await mark(host, inVolume: "drafts") == ["kept"])
+        #expect(try await mark(host, inVolume: "drafts-before") == ["kept", "reverted"])
+        #expect(try await mark(host, onRootDiskOf: "editor-before") == ["kept", "reverted"])
+        try await host.succeed("snapshot", "rm", "early")
+    }
+
+    /// Its saved memory keeps only its length, so it cannot wake. It has slept through the restores, and has its files.
+    private func expectSleeper(_ host: TestHost) async throws {
+        #expect(try await mark(host, onRootDiskOf: "nap") == ["nap"])
+        #expect(try await host.succeed("ps").lines.contains { $0.hasPrefix("nap ") && $0.contains("asleep") })
+    }
+
+    /// Removing the copy leaves the original, and the stack's backup restores.
+    private func expectStacks(_ host: TestHost) async throws {
+        #expect(try await mark(host, inVolume: "trial-pages") == ["site", "trial"])
+        try await host.succeed("stack", "rm", "trial", "--volumes")
+        #expect(try await host.run("volume", "inspect", "trial-pages").code == ErrorCode.notFound.exitCode)
+        #expect(try await mark(host, inVolume: "pages") == ["site"])
+        try await host.succeed("stack", "rm", "site", "--volumes")
+        #expect(try await host.run("volume", "inspect", "pages").code == ErrorCode.notFound.exitCode)
+        try await host.succeed("backup", "restore", "--stack", "site", "--no-start")
+        #expect(try await mark(host, inVolume: "pages") == ["site"])
+        let image = try #require(try await inspect(host, "vm", "www")["spec"]?["imageID"]?.text)
+        #expect(try await mark(host, inImage: image, at: "/mark") == ["site"])
+    }
+
+    /// A backup reads the disk of a VM in any phase, and its restore turns that into an image.
+    private func mark(_ host: TestHost, onRootDiskOf name: String) async throws -> [String] {
+        let backup = try await host.succeed("backup", "create", name).lines.joined()
+        try await host.succeed("backup", "restore", backup, "--as", "\(name)-read", "--no-start")
+        let image = try #require(try await inspect(host, "vm", "\(name)-read")["spec"]?["imageID"]?.text)
+        return try await mark(host, inImage: image, at: "/mark")
     }
 
     private func inspect(_ host: TestHost, _ noun: String, _ name: String) async throws -> JSONValue {
