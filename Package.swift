@@ -157,7 +157,7 @@ let adapters: [Target] = [
             nioPosix, nioSSL,
             nioTLS,
         ]),
-    module("CoveyRestic", ["CoveyStorage", "CoveyModel", "CoveySystem"]),
+    module("CoveyRestic", ["CoveyRepositories", "CoveyStorage", "CoveyModel", "CoveySystem"]),
     module("CoveyShares", ["CoveyVMM", "CoveyModel", "CoveySystem", "CCovey"]),
 ]
 

@@ -153,8 +153,7 @@ extension Fixture {
         #expect(try await tenants.list() == [ci, .standard])
         let refusal = await #expect(throws: CoveyError.self) { try await tenants.remove(ci) }
         #expect(refusal?.message == "tenant ci still has 1 vm")
-        _ = try await fixture.store.transact(Transaction(success: [.delete("tenant/ci")]))
-        try await tenants.migrate()
+        try await tenants.resetUsage()
         #expect(try await tenants.get(ci).status.usage[.vms] == 1)
         try await fixture.machines.remove(id)
         try await tenants.remove(ci)

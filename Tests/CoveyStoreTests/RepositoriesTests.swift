@@ -9,7 +9,7 @@ struct RepositoriesTests {
     @Test("a store of a newer program is refused in one line, and nothing is touched")
     func newer() async throws {
         let store = MemoryStore()
-        try await store.put("meta/format", #"{"data":{"oldest":3,"program":"9.0.0"},"kind":"meta.format","v":1}"#)
+        try await store.put("meta/format", #"{"data":{"oldest":999,"program":"9.0.0"},"kind":"meta.format","v":1}"#)
         let before = try await store.currentRevision()
         let error = await #expect(throws: CoveyError.self) { try await Fixture(store: store) }
         #expect(error?.code == .unsupported)

@@ -1,4 +1,5 @@
 package import CoveyModel
+internal import CoveyRepositories
 package import CoveyStorage
 internal import CoveySystem
 internal import FoundationEssentials
@@ -70,7 +71,7 @@ package struct Restic: BackupEngine {
                     .unsupported, "backup \(stored.backup.id) has format \(version), which this version cannot read",
                     remedy: "upgrade Covey")
             }
-            return try JSONDecoder().decode(Manifest.self, from: text)
+            return try FormatMigration.decode(Manifest.self, manifest: Array(text))
         } catch is DecodingError {
             throw CoveyError(
                 .corrupt, "the manifest of backup \(stored.backup.id) cannot be read", remedy: "use another backup")

@@ -27,7 +27,7 @@ package struct Daemon: Sendable {
     package enum Ending: Sendable {
         /// It was told to.
         case stopped
-        /// Its membership of a cluster has changed, which takes effect at a start.
+        /// Its membership of a cluster has changed, or its files must be migrated, which happens at a start.
         case restart
     }
 
@@ -106,12 +106,17 @@ package struct Daemon: Sendable {
         let nodeName = settings.nodeName ?? host.name
         let telemetry = Telemetry(http: settings.remote.http, node: nodeName, logger: logger)
         let repositories = try await Repositories.open(telemetry.measured(state.store), ids: ids, now: now)
+        let isShared = settings.store != nil
+        let formats = FormatUpgrade(
+            state.store, isShared: isShared, state: paths.state, identity: identity,
+            faults: FaultSwitch.points(logger), now: now, pool: pool, logger: logger)
         let cluster = try await pool.run { [settings, logger] in
             try LocalClusterHost(
                 membership, node: identity.node, settings: settings.cluster, repositories: repositories,
                 faults: FaultSwitch.points(logger), pool: pool)
         }
         do {
+            try await formats.run()
             guard try await cluster.enter() else {
                 await member?.close()
                 try await state.close()
@@ -177,7 +182,6 @@ package struct Daemon: Sendable {
 
         var loops: [@Sendable () async throws -> Void] = [{ try await trimHeapRegularly(on: pool) }]
         if let member { loops.append { try await member.run(state, nodes: repositories.nodes) } }
-        let isShared = settings.store != nil
         if isShared {
             let seconds = membership == nil ? Nodes.presence : settings.clusterTimeout
             loops.append {
@@ -226,7 +230,12 @@ package struct Daemon: Sendable {
         }
         let ending = Guarded(Ending.stopped)
         let changes = LoopService {
-            try await cluster.waitForChange()
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                group.addTask { try await cluster.waitForChange() }
+                group.addTask { try await formats.waitForRestart() }
+                defer { group.cancelAll() }
+                try await group.next()
+            }
             ending.use { $0 = .restart }
         }
         let serving = ServerService(

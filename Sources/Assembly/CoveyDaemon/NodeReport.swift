@@ -2,6 +2,7 @@ internal import CoveyCluster
 internal import CoveyEtcdStore
 internal import CoveyModel
 internal import CoveyNetwork
+internal import CoveyRepositories
 internal import CoveySystem
 internal import CoveyVMM
 
@@ -36,7 +37,7 @@ struct NodeReport {
             memory: host.memory, version: CoveyVersion.current, drivers: found, disks: disks,
             conditions: conditions + limits)
         status.bootID = host.bootID
-        status.features = ClusterFeature.supported
+        status.features = ClusterFeature.supported + FormatMigration.all.map(\.feature)
         status.hasNetworks = await network.facts().available
         status.disk = try HostReader.fileSystemSize(at: machines)
         status.httpAddress = http

@@ -89,7 +89,8 @@ package struct Controllers: Sendable {
                 }
             }
             group.addTask {
-                try await repositories.tenants.migrate()
+                try await repositories.tenants.resetUsage()
+                try await repositories.tenants.create(.standard)
                 while true {
                     try await clock.sleep(clock.elapsed() + Self.pruneInterval)
                     try await repositories.networks.sweep()

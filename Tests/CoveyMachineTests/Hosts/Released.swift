@@ -32,6 +32,24 @@ enum Released {
         }
     }
 
+    /// The store has a newer format than the sample's backup, and only root can read the copy of the old one.
+    static func expectMigrated(_ host: TestHost) async throws {
+        let old = try #require(try backupFormat("\(host.folder)/backup"))
+        try await eventually("the root is migrated") { fileExists("\(host.root)/state/format.json") }
+        let copy = "\(host.root)/state/old-formats/store-\(old).backup"
+        #expect(try FileFacts(copy).mode == 0o600 && FileFacts(parentFolder(copy)).mode == 0o700)
+        #expect(try backupFormat(copy) == old)
+        let backup = "\(host.folder)/migrated.backup"
+        try await host.succeed("system", "backup", backup)
+        #expect(try #require(try backupFormat(backup)) > old)
+    }
+
+    /// The header of a state backup is its first JSON object, and has no nested one.
+    private static func backupFormat(_ path: String) throws -> Int64? {
+        let header = try readFile(path).dropFirst("covey backup\n".utf8.count + 4).prefix { $0 != UInt8(ascii: "}") }
+        return try json(Array(header) + [UInt8(ascii: "}")])["format"]?.whole
+    }
+
     /// No command prints a secret's value. A rotation decrypts and authenticates each, and fails if it cannot.
     static func expectSecretsDecrypt(_ host: TestHost, named names: [String]) async throws {
         #expect(try await host.succeed("secret", "ls", "-q").lines.sorted() == names)

@@ -48,7 +48,10 @@ struct ReleasedClusterTests {
         try await expectTokens(host)
 
         if hasService { try await Released.expectSecretsDecrypt(host, named: ["password"]) }
+        // Node b is not upgraded, so the migration waits for its removal.
+        #expect(!fileExists("\(host.root)/state/old-formats"))
         try await expectFailover(host)
+        try await Released.expectMigrated(host)
         // After a restore, no service changes until node b has reported its data or is removed.
         if hasService { try await host.succeed("service", "rm", "queue") }
         try await expectAuditLog(host)

@@ -2,6 +2,7 @@ import CoveyModel
 import CoveySystem
 import CoveyVMM
 import FoundationEssentials
+import Glibc
 import Testing
 
 /// Opens the samples that `scripts/record-release` took of each release.
@@ -39,7 +40,9 @@ struct ReleasedDataTests {
         #expect(try Released.lost(Released.json(handle), encoded, at: "handle") == [])
 
         if hasClients { try await expectInventory(host) }
+        if try release == Released.commits().first { try await interruptMigration(host) }
         try await host.start()
+        try await Released.expectMigrated(host)
         try await expectRecordedOutput(host)
         if hasClients { try await expectRecordedResponses(host) }
         if hasWorkloads { try await Released.expectRecordedCommands(host) }
@@ -66,6 +69,24 @@ struct ReleasedDataTests {
             try await host.succeed("snapshot", "rm", name)
         }
         if hasClients { try await deleteSandbox(host) }
+    }
+
+    /// Kills the daemon at each step of its migration, which gives the first release's tenant its record.
+    private func interruptMigration(_ host: TestHost) async throws {
+        for step in ["copied", "begun", "written", "converted", "finished", "root-converted"] {
+            try host.spawnDaemon(faultPoint: "format.\(step)")
+            #expect(try await host.daemonEnded() == .signalled(SIGKILL), "\(step)")
+        }
+        let count = #"grep -ac tenant/default "$1"/state/old-formats/store-1.backup || true"#
+        #expect(try await runScript(count, host.root).lines == ["0"])
+        try await host.start()
+        let tenants = try Released.json(await host.succeed("tenant", "ls", "-o", "json").bytes)["items"]?.elements
+        let tenant = tenants?.first?["metadata"]?["createdAt"]
+        let kernels = try Released.json(await host.succeed("kernel", "ls", "-o", "json").bytes)["items"]?.elements
+        let network = try await inspect(host, "network", "default")
+        let oldest = ((kernels ?? []) + [network]).compactMap { $0["metadata"]?["createdAt"]?.text }.min()
+        #expect(try #require(tenant?.text) == oldest)
+        try await host.stopDaemon()
     }
 
     private func checkWorkloads(_ host: TestHost) async throws {
@@ -151,10 +172,10 @@ struct ReleasedDataTests {
     private func expectStacks(_ host: TestHost) async throws {
         #expect(try await mark(host, inVolume: "trial-pages") == ["site", "trial"])
         try await host.succeed("stack", "rm", "trial", "--volumes")
-        #expect(try await host.run("volume", "inspect", "trial-pages").code == ErrorCode.notFound.exitCode)
+        #expect(try await host.run("volume", "inspect", "trial-pages").code == 3)
         #expect(try await mark(host, inVolume: "pages") == ["site"])
         try await host.succeed("stack", "rm", "site", "--volumes")
-        #expect(try await host.run("volume", "inspect", "pages").code == ErrorCode.notFound.exitCode)
+        #expect(try await host.run("volume", "inspect", "pages").code == 3)
         try await host.succeed("backup", "restore", "--stack", "site", "--no-start")
         #expect(try await mark(host, inVolume: "pages") == ["site"])
         let image = try #require(try await inspect(host, "vm", "www")["spec"]?["imageID"]?.text)

@@ -159,6 +159,10 @@ struct NodeChoiceTests {
             _ = try await calls.container("moved", node: "a")
             let protected = try await calls.container("protected", node: "a")
             _ = try await calls.create("named") { $0.placement.node = "a" }
+            let store = cluster.repositories.store
+            let mark = #"{"data":{"oldest":2,"program":"0.2.0"},"kind":"meta.format","v":1}"#
+            _ = try await store.transact(Transaction(success: [.put("meta/format", Array(mark.utf8))]))
+            try await StoreMigrator(store, local: nil, isShared: false, now: cluster.repositories.now).run { _ in }
             #expect(try await calls.makeHighlyAvailable("protected").count == 1)
             let spec = try await cluster.repositories.machines.get(protected.metadata.id).spec
             #expect(spec.isHighlyAvailable && spec.placement?.node == nil)

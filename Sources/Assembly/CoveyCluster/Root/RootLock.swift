@@ -8,12 +8,13 @@ package final class RootLock: Sendable {
 
     /// Takes the lock of a root by its folder for state, or waits a moment for it: a daemon that was killed while it
     /// started a tool leaves its locks with that child until it execs. Errors: ``ErrorCode/conflict`` where another one has
-    /// it.
+    /// it, ``ErrorCode/unsupported`` for the root of a newer program.
     package init(_ folder: String) async throws {
         let path = "\(folder)/daemon.lock"
         let end = ContinuousClock.now + .seconds(2)
         while true {
             if let acquired = try FileLock.acquire(path) {
+                try RootFormat.load(folder)
                 lock = acquired
                 return
             }

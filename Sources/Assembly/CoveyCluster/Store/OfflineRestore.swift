@@ -102,7 +102,7 @@ package struct OfflineRestore: Sendable {
                     incarnation, of: taken.header, replacing: old.incarnation, isOutdated: false)
                 try await Self.raiseEpochs(in: store)
             } else {
-                try await Self.publish(store, as: incarnation, of: taken.header, replacing: old.incarnation)
+                try await publish(store, isShared: true, as: incarnation, of: taken.header, replacing: old.incarnation)
             }
             // A recovered etcd renews all its leases, also those of dead nodes.
             try await store.endPresences()
@@ -136,7 +136,7 @@ package struct OfflineRestore: Sendable {
             try faults.reach("restore.begun")
             try await fill(restore, from: path, pool)
             try faults.reach("restore.filled")
-            try await Self.publish(store, as: incarnation, of: header, replacing: replaced)
+            try await publish(store, isShared: address != nil, as: incarnation, of: header, replacing: replaced)
         }
         try faults.reach("restore.published")
         let name = try StoreRecord.name(of: address)
@@ -200,9 +200,13 @@ package struct OfflineRestore: Sendable {
         }
     }
 
-    private static func publish(
-        _ store: any Store, as incarnation: String, of origin: BackupHeader, replacing replaced: String?
+    private func publish(
+        _ store: any Store, isShared: Bool, as incarnation: String, of origin: BackupHeader, replacing replaced: String?
     ) async throws {
+        // The backup itself is the copy in the old format.
+        try await StoreMigrator(
+            store, local: try Identity.find(folder)?.node, isShared: isShared, now: wallClockTime, reach: faults.reach
+        ).run { _ in }
         try await StoreRestore.publish(
             store, as: incarnation, of: origin, replacing: replaced, ids: IdentifierSource(time: wallClockTime),
             now: wallClockTime)

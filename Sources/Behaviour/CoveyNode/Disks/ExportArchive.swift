@@ -1,5 +1,6 @@
 internal import CoveyArchive
 internal import CoveyModel
+internal import CoveyRepositories
 internal import CoveySystem
 internal import Crypto
 internal import FoundationEssentials
@@ -125,7 +126,7 @@ struct ExportArchive<Manifest: Codable>: Sendable {
                     "the file has format version \(version), which is newer than the supported version "
                         + "\(self.version)", remedy: "import it with a newer version of Covey")
             }
-            return try JSONDecoder().decode(Manifest.self, from: Data(bytes))
+            return try FormatMigration.decode(Manifest.self, manifest: bytes)
         } catch let error as DecodingError {
             throw damaged("its manifest cannot be read: \(error)")
         }

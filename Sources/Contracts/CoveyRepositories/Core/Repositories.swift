@@ -72,16 +72,9 @@ package final class Repositories: Sendable {
         try await store.checkUsable()
         try await core.settle("opening the store") { () async throws -> Void? in
             if let entry = try await store.get(KeySpace.format) {
-                let format = try StoreFormat.format.decode(entry.value)
-                guard format.oldest <= StoreFormat.current else {
-                    throw CoveyError(
-                        .unsupported,
-                        "the store requires Covey \(format.program) or later; this is \(CoveyVersion.current)",
-                        remedy: "install Covey \(format.program) or later; nothing was changed")
-                }
-                return ()
+                return try StoreFormat.format.decode(entry.value).check()
             }
-            let format = StoreFormat(oldest: StoreFormat.initial, program: CoveyVersion.current)
+            let format = StoreFormat(oldest: StoreFormat.current, program: CoveyVersion.current)
             var draft = Draft()
             draft.create(KeySpace.format, try StoreFormat.format.encode(format))
             return try await store.transact(draft.transaction).succeeded ? () : nil

@@ -53,12 +53,17 @@ package struct Nodes: Sendable {
 
     /// Makes the nodes a cluster, and raises the store's format so that older daemons refuse it; idempotent.
     package func formCluster(id: String) async throws {
-        let format = try StoreFormat.format.encode(
-            StoreFormat(oldest: StoreFormat.cluster, program: CoveyVersion.current))
-        var draft = Draft()
-        draft.create(KeySpace.cluster, Array(id.utf8))
-        draft.put(KeySpace.format, format)
-        _ = try await core.settle("forming the cluster") { try await core.store.transact(draft.transaction) }
+        try await core.settle("forming the cluster") { () async throws -> Void? in
+            let marks = try await core.store.get(all: [KeySpace.cluster, KeySpace.format]).entries
+            guard marks[0] == nil else { return () }
+            var draft = Draft()
+            draft.create(KeySpace.cluster, Array(id.utf8))
+            if let entry = marks[1], try StoreFormat.format.decode(entry.value).oldest < StoreFormat.cluster {
+                let format = StoreFormat(oldest: StoreFormat.cluster, program: CoveyVersion.current)
+                draft.replace(entry, try StoreFormat.format.encode(format))
+            }
+            return try await core.store.transact(draft.transaction).succeeded ? () : nil
+        }
     }
 
     /// Removes the voters, join tokens and CA state of the cluster that restored records come from; idempotent.

@@ -186,22 +186,6 @@ struct NodeRecord: Codable, Sendable {
     static let format = RecordFormat<NodeRecord>("node")
 }
 
-/// Which programs may open the store.
-struct StoreFormat: Codable, Hashable, Sendable {
-    /// The oldest format number that a program has to know.
-    var oldest: Int
-    /// The version of the program that set it, for the remedy.
-    var program: String
-
-    static let format = RecordFormat<StoreFormat>("meta.format")
-    /// The format of a new store.
-    static let initial = 1
-    /// The format of a cluster, in which every daemon must keep reservations and operation keys.
-    static let cluster = 2
-    /// The newest format that this version reads.
-    static let current = cluster
-}
-
 extension Reservation {
     static let format = RecordFormat<Reservation>("reservation")
 }

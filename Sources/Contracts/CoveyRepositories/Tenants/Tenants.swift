@@ -15,21 +15,10 @@ package struct Tenants: Sendable {
         _ = try await core.settle("creating tenant \(tenant)") { try await core.store.transact(draft.transaction) }
     }
 
-    /// Gives a record to each tenant that got its resources from a version without them. Drops the usage counters,
-    /// in which an older version has left items out; the next change recounts.
-    package func migrate() async throws {
+    /// Drops the usage counters, which a restore or a version with other quota items leaves wrong. The next change recounts.
+    package func resetUsage() async throws {
         for tenant in try await list() where try await core.store.get(KeySpace.usage("\(tenant)")) != nil {
             _ = try await core.store.transact(Transaction(success: [.delete(KeySpace.usage("\(tenant)"))]))
-        }
-        var holders: Set = ["\(Tenant.standard)"]
-        for kind in Self.kinds {
-            for entry in try await core.store.list(KeySpace.names(kind)).entries {
-                if let name = entry.key.text.split(separator: "/").dropFirst(2).first { holders.insert(String(name)) }
-            }
-        }
-        let recorded = try await core.store.list(KeySpace.tenants).entries.map { KeySpace.last($0.key) }
-        for name in holders.subtracting(recorded).sorted() {
-            if let tenant = try? Tenant(name) { try await create(tenant) }
         }
     }
 

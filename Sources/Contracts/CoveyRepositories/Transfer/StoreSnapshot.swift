@@ -1,9 +1,9 @@
-internal import CoveyModel
+package import CoveyModel
 
 /// All keys of a store at one revision, but those that belong to it alone: leases with their keys, and its lineage.
 package struct StoreSnapshot: Sendable {
     /// What it says of itself.
-    package let header: BackupHeader
+    package private(set) var header: BackupHeader
     private let store: any Store
     private let first: RangePage
 
@@ -29,6 +29,14 @@ package struct StoreSnapshot: Sendable {
             revision: first.revision.number, node: node, instance: instance)
         self.store = store
         self.first = first
+    }
+
+    /// The same snapshot as taken by a daemon root, whose identity a restore gives to an empty root.
+    package func naming(_ node: NodeID, _ instance: InstanceID) -> StoreSnapshot {
+        var named = self
+        named.header.node = node.description
+        named.header.instance = instance.description
+        return named
     }
 
     /// Gives all entries, page by page, in the order of their keys.

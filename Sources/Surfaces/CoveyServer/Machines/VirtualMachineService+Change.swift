@@ -56,11 +56,11 @@ extension VirtualMachineService {
         let kernel: KernelChoice? =
             if let name = change.kernel { try await resolution.kernel(named: name, tenant: tenant) } else { nil }
         @Sendable func plan(_ old: VirtualMachine, _ new: VirtualMachine) -> MachineChangePlan {
-            MachineChangePlan(from: old.withoutImpliedNode, to: new.withoutImpliedNode, image: image, live: live)
+            MachineChangePlan(from: old, to: new, image: image, live: live)
         }
         if request.dryRun {
             // What the store would refuse, too, is said field by field.
-            var wanted = machine.withoutImpliedNode
+            var wanted = machine
             try wish.apply(to: &wanted, image: image, volumes: Volumes.limit, kernel: kernel)
             let planned = plan(machine, wanted)
             if planned.refusal != nil { return mutation(wanted, planned) }
@@ -76,7 +76,6 @@ extension VirtualMachineService {
                     .conflict, "vm \(current.metadata.name) is being deleted",
                     resource: ResourceReference("vm", current.metadata.name))
             }
-            if !wish.life.availability.isEmpty { current = current.withoutImpliedNode }
             let old = current
             try wish.apply(to: &current, image: image, volumes: Volumes.limit, kernel: kernel)
             try validation.check(labels: current.metadata.labels)
