@@ -84,7 +84,7 @@ import Testing
         ["workspace", "push"], ["workspace", "credentials"], ["workspace", "close", "app"],
         ["version"], ["config", "show"], ["doctor", "--leaks"], ["completion", "bash"], ["trash", "ls"],
         ["trash", "restore", "id", "--as", "x"], ["trash", "purge", "--superseded"],
-        ["volume", "unprotect", "data", "--replica"],
+        ["volume", "unprotect", "data", "--replica"], ["volume", "protect", "data"],
     ]
 
     private func parse<Command: ParsableCommand>(_ arguments: [String], as type: Command.Type) throws -> Command {

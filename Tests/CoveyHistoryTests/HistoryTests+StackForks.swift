@@ -158,7 +158,8 @@ extension HistoryTests {
             try await scenario.covey("stack rm all --volumes")
             try await scenario.covey("stack rm shop --volumes")
             #expect(try await scenario.records.machines.isEmpty)
-            #expect(try await scenario.records.volumes.isEmpty)
+            // The file has only named it.
+            #expect(try await scenario.records.volumes.map(\.metadata.name) == ["data"])
         }
     }
 
@@ -174,7 +175,7 @@ extension HistoryTests {
             """
         }
         try await Scenario.with(networks: true) { scenario in
-            try await scenario.covey("volume create data --size 16M --node c")
+            try await scenario.covey("volume create data --size 16M --node c --label covey.stack=shop")
             try await scenario.covey("volume create old --size 16M")
             try await scenario.covey("vm create --name other \(Scenario.size) --node a img")
             try await scenario.covey("service create --name web \(Scenario.size) --replicas 0 img")

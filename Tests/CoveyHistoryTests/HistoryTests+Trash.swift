@@ -31,7 +31,7 @@ extension HistoryTests {
             #expect(try await scenario.read(try await scenario.machine("db")) == "")
             #expect(try await scenario.covey("doctor --leaks -q") == "")
             #expect(try await scenario.trash().count == 2)
-            for line in ["vm rm -f db", "snapshot rm early"] { try await scenario.covey(line) }
+            for line in ["vm rm -f db", "snapshot rm --purge early"] { try await scenario.covey(line) }
             try await restore("volume data", as: "before", scenario)
             try await restore("vm db", as: "old", scenario)
             #expect(try await scenario.read(volume: "before") == "data")

@@ -53,6 +53,7 @@ enum MethodCoverage {
             "the ledger cannot follow a whole stack; the stack scenarios of HistoryTests run them under power cuts",
             "Stacks/Declare Backups/CreateStack Backups/ScheduleStack Backups/RestoreStack Backups/RestoreVolumes"
         ),
+        ("it only refuses removals; HistoryTests/removalIsUndone runs it", "Volumes/Protect"),
         ("it gives up what the histories demand; HistoryTests/unreplicatedWriter runs it", "Volumes/Unprotect"),
         (
             "they need etcd members and the CA, which simulated hosts lack; LongClusterTests runs them",

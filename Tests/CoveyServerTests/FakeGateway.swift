@@ -149,6 +149,8 @@ final class FakeGateway: NodeGateway {
         try await output([OperationStage(name: "image", state: .running, done: 5, total: 10, unit: "bytes")])
     }
 
+    func trashObstacle(on node: NodeID, to demand: TrashDemand) async throws -> String? { nil }
+
     func trash(on node: NodeID) async throws -> [Leak] { state.withLock { $0.leaks } }
     func leaks(on node: NodeID) async throws -> [Leak] { state.withLock { $0.leaks } }
 

@@ -84,6 +84,11 @@ package struct LocalGateway: NodeGateway {
         return try await agent.trash()
     }
 
+    package func trashObstacle(on node: NodeID, to demand: TrashDemand) async throws -> String? {
+        try await check(node)
+        return try await agent.trashObstacle(to: demand)
+    }
+
     package func usage(on node: NodeID, without: Set<ImageID>) async throws -> NodeUsage {
         try await check(node)
         return try await agent.storage.usage(without: without)

@@ -63,7 +63,9 @@ enum VolumeRoutes {
         }
         try await call.reply(fields: [
             "VolumesDeleted": deleted.map(\.metadata.name),
-            "SpaceReclaimed": deleted.compactMap(\.status.allocated?.bytes).reduce(0, +),
+            "SpaceReclaimed": deleted.filter { !$0.leavesTrash(because: .requested) }.compactMap(
+                \.status.allocated?.bytes
+            ).reduce(0, +),
         ])
     }
 }
@@ -103,7 +105,8 @@ extension Call {
             throw CoveyError(
                 .conflict, "volume \(name) is in use by \(user.name)", remedy: "remove that container first")
         }
-        try await complete(client.volumes.delete("\(volume.metadata.id)"))
+        // Docker's clients have no way to ask for a purge.
+        try await complete(client.volumes.delete("\(volume.metadata.id)", .keepIfPossible))
     }
 
     /// The volume of a name, which is created if it is missing.

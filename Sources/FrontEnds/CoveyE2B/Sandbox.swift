@@ -4,7 +4,7 @@ internal import FoundationEssentials
 
 /// A VM that was created through this API. Its name is the sandbox's id.
 struct Sandbox: Sendable {
-    static let label = "covey.e2b"
+    static let label = PurposeLabel.e2bSandbox
     static let annotation = "e2b"
 
     let machine: VirtualMachine

@@ -68,7 +68,9 @@ actor Sandboxes {
         }
         return try await add { name, ttl in
             var request = settings.machine
-            (request.name, request.ttl, request.labels) = (name, ttl, ["covey.mcp": "true"])
+            request.name = name
+            request.ttl = ttl
+            request.labels = [PurposeLabel.mcpSandbox: "true"]
             var steps = RunSteps()
             steps.importsKernel = true
             return try await client.machines.create(request, steps: steps)

@@ -162,7 +162,7 @@ package final class APIServer: Sendable {
             extra = [
                 PeerService(
                     nodes: nodes, host: host, artifacts: node.artifacts, machines: node.machines,
-                    keys: context.settings.secretKeys)
+                    keys: context.settings.secretKeys, local: context)
             ]
         }
         try await withThrowingDiscardingTaskGroup { group in

@@ -49,7 +49,7 @@ package enum APIServices {
         StackService.self,
         SystemService.self,
         TaskService.self,
-        TenantService.self, TokenService.self, VolumeService.self,
+        TenantService.self, TokenService.self, TrashService.self, VolumeService.self,
     ]
 
     /// Each method's rule, by its full name.

@@ -89,7 +89,7 @@ struct SnapshotTests {
             sums.append(try await host.succeed("exec", "deep", "--", "sh", "-c", fill + write + sum).text)
             try await host.succeed("snapshot", "create", "deep", "deep-\(number)")
             if number == 6 { #expect(try await host.inspect("deep").status.diskLayers == 5) }
-            if number != 5 { try await host.succeed("snapshot", "rm", "deep-\(number)") }
+            if number != 5 { try await host.succeed("snapshot", "rm", "--purge", "deep-\(number)") }
         }
         try await eventually("the layers are merged", within: .seconds(120)) {
             try await host.inspect("deep").status.diskLayers.map { $0 <= 8 } ?? false

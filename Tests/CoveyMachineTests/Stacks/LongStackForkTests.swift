@@ -17,12 +17,18 @@ struct LongStackForkTests {
     @Test("a stack on three nodes is forked, wakes by a cluster port, and sleeps through a drain and a reboot")
     func cluster() async throws { try await run("faults.Cluster") }
 
+    @Test("one command brings PostgreSQL's rows back after compose down -v, and after a copy's TTL")
+    func undoCompose() async throws { try await run("undo.Compose") }
+
+    @Test("one command with a tenant's token undoes the restore of a wrong backup, and volume rm")
+    func undoTenant() async throws { try await run("undo.Tenant") }
+
     /// - Parameter ownVolumes: Whether the volumes are on a small file system, which the test may fill.
     private func run(_ scenario: String, ownVolumes: Bool = false) async throws {
         let software = try await SoftwareScope.root()
         let clients = try await DockerClients.prefix()
         try await LocalCluster.with { cluster in
-            if ownVolumes { try await runScript(#"mount -t tmpfs -o size=2g volumes "$1/volumes""#, cluster.a.root) }
+            if ownVolumes { try await runScript(#"mount -t tmpfs -o size=3g volumes "$1/volumes""#, cluster.a.root) }
             try await cluster.a.succeed("kernel", "import", cluster.programs.kernelPackage)
             try await cluster.a.succeed("image", "register", "software", software, "--init", "none")
             let variables = [

@@ -46,7 +46,7 @@ struct FormatTests {
     private static let changes: [[String]] = [
         ["volume", "create", "v-F", "--size", "16M"], ["volume", "inspect", "v-F"],
         ["volume", "resize", "v-F", "--size", "24M"], ["volume", "snapshot", "v-F", "w-F"],
-        ["volume", "unprotect", "v-F", "--backups"],
+        ["volume", "unprotect", "v-F", "--backups"], ["volume", "protect", "--off", "v-F"],
         ["vm", "create", "m-F", "--no-start"], ["volume", "attach", "v-F", "m-F:/data"],
         ["volume", "detach", "v-F", "m-F"], ["vm", "set", "m-F", "--label", "a=b"], ["vm", "rename", "m-F", "n-F"],
         ["vm", "clone", "n-F", "c-F"], ["vm", "protect", "n-F"], ["vm", "protect", "--off", "n-F"],

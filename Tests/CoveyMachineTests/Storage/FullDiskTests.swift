@@ -7,8 +7,9 @@ import Testing
 struct FullDiskTests {
     /// Each deleting verb with its arguments, in an order in which they succeed.
     private static let deletions: KeyValuePairs<String, [String]> = [
-        "rm": ["-f", "chatty"], "pool rm": ["warm"], "snapshot rm": ["saved"], "task rm": ["done"],
-        "stack rm": ["app", "--volumes"], "vm rm": ["-f", "writer"], "vm prune": ["--force"], "volume rm": ["data"],
+        "rm": ["-f", "chatty"], "pool rm": ["warm"], "snapshot rm": ["--purge", "saved"], "task rm": ["done"],
+        "stack rm": ["app", "--volumes", "--purge"], "vm rm": ["-f", "writer"], "vm prune": ["--force"],
+        "volume rm": ["--purge", "data"],
         "image rm": ["copy"],
         "image prune": [], "network rm": ["lan"], "token rm": ["key"], "role rm": ["few"], "tenant rm": ["team"],
         "secret rm": ["api"], "service rm": ["shop"], "kernel rm": [],

@@ -105,6 +105,7 @@ struct HostAccessTests {
         ("VirtualMachines/GetFigures", .manages("names=job")),
         ("VirtualMachines/Rename", .manages("name=job&newName=job")),
         ("Volumes/Get Volumes/Delete", .manages("name=of-vm")),
+        ("Volumes/Protect", .manages("name=of-vm&off=true")),
         ("Volumes/Unprotect", .manages("name=of-vm&backups=true")),
         ("Volumes/Resize", .manages("name=of-vm&sizeBytes=67108864")),
         ("Pools/Delete Snapshots/Delete Tasks/Delete VirtualMachines/Delete", .manages("name=job")),
@@ -125,7 +126,7 @@ struct HostAccessTests {
             Tenants/SetReach Auth/WhoAmI Auth/Login Auth/CanI Auth/ListPermissions Auth/CreateLoginURL Auth/GetCA \
             Auth/RotateCA Tokens/Create Tokens/List Tokens/Delete Roles/Create Roles/List Roles/Delete Roles/Grant \
             Roles/Revoke Monitoring/RecoverLeak Auth/Logout Auth/Exchange Audit/List Audit/Verify \
-            Auth/OpenListener Monitoring/ListTrash
+            Auth/OpenListener Monitoring/ListTrash Trash/List Trash/Restore Trash/Purge
             """, .unrelated
         ),
     ]

@@ -19,7 +19,7 @@ from slow_registry import SlowRegistry
 
 WORKLOAD_VIEWS = [
     "Overview", "VMs", "Tasks", "Pools", "Images", "Volumes", "Networks", "Snapshots", "Backups", "Events", "Quotas",
-    "Services", "Stacks", "Secrets",
+    "Services", "Stacks", "Secrets", "Trash",
 ]
 
 
@@ -49,7 +49,7 @@ class Standalone(BrowserTest):
         console.log_in(url)
         self.assertNotIn("#", console.page.url)
         self.assertEqual(console.page.evaluate("document.cookie"), "")
-        self.expect_views(console, [*WORKLOAD_VIEWS, "Nodes", "Trash", "Tokens", "Audit log"])
+        self.expect_views(console, [*WORKLOAD_VIEWS, "Nodes", "Tokens", "Audit log"])
         console.page.reload()
         expect(console.heading).to_have_text("Audit log")
 
@@ -163,6 +163,20 @@ class Standalone(BrowserTest):
         console.submit()
         expect(console.main).to_contain_text("No VMs yet")
         self.assertTrue(page.evaluate("window.wasNotReloaded"))
+
+    def test_a_tenant_restores_and_purges_its_trash(self) -> None:
+        for name in ("wanted", "unwanted"):
+            covey("volume", "create", name, "--size", "16M")
+            covey("volume", "rm", name)
+        self.addCleanup(covey, "volume", "rm", "--purge", "wanted", check=False)
+        console = self.logged_in("--role", "operator", "--tenant", "default")
+        console.go("Trash")
+        console.choose("volume unwanted", "Purge")
+        console.submit()
+        console.choose("volume wanted", "Restore")
+        console.submit()
+        expect(console.main).not_to_contain_text("wanted")
+        self.assertIn("wanted", covey("volume", "ls", "-q").split())
 
     def test_a_viewer_changes_nothing(self) -> None:
         self.create_stopped_vm("seen")
@@ -294,7 +308,7 @@ class Standalone(BrowserTest):
         console.main.get_by_role("link", name="All tenants 3 VMs").click()
         expect(console.main).to_contain_text("3 in all tenants")
         expect(console.card("Recent events")).to_contain_text("team")
-        self.expect_views(console, [*WORKLOAD_VIEWS, "Nodes", "Trash", "Tokens", "Audit log"])
+        self.expect_views(console, [*WORKLOAD_VIEWS, "Nodes", "Tokens", "Audit log"])
 
         console.go("VMs")
         console.row("db").filter(has_text="team").get_by_role("link").click()

@@ -6,6 +6,6 @@ package enum RestoredLabel {
     package static let configurationDigest = "covey.restored-id"
     /// On an image that had no OCI configuration: its ``Image/contentKey``, which serves the same purpose.
     package static let contentKey = "covey.restored-key"
-    /// On a volume: the name that a restored one has taken over. Its deletion leaves it in the trash.
+    /// On a volume: the name that a restored one has taken over.
     package static let replaced = "covey.replaced"
 }

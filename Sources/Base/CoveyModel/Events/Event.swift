@@ -96,12 +96,14 @@ package enum EventReason: String, Codable, Sendable, CaseIterable {
     case failover
     /// A task has failed for good.
     case taskFailed
+    /// Data has left the trash before its time, or the trash could not keep it.
+    case trashEvicted
 
     /// Whether somebody should look.
     package var isWarning: Bool {
         switch self {
         case .crashed, .restarting, .startFailed, .imageFailed, .operationFailed, .egressDenied, .unhealthy,
-            .expiring, .joinRefused, .failover, .taskFailed:
+            .expiring, .joinRefused, .failover, .taskFailed, .trashEvicted:
             true
         case .created, .scheduled, .started, .ready, .stopped, .deleted, .imageReady, .volumeAttached,
             .volumeDetached, .conditionChanged, .paused, .resumed, .healthy, .idle, .migrated:

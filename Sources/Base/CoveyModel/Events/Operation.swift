@@ -139,6 +139,8 @@ package struct OperationStatus: Hashable, Codable, Sendable {
     package var finishedAt: Timestamp?
     /// Why nothing is working on it, such as a silent node; streamed, not stored.
     package var obstacle: String?
+    /// For a deletion: what has become of the data, for people.
+    package var note: String?
 
     /// The status of an operation that was just asked for.
     package init(state: OperationState = .pending) {

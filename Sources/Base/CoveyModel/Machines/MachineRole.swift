@@ -19,7 +19,7 @@ package enum MachineRole: Sendable, CaseIterable {
         case inheritedBackups
         /// It gets `--ha --replicate` from such a volume, since its creator has no way to ask for that.
         case inheritedFailover
-        /// Its root disk goes to the trash unless a user has deleted it.
+        /// Its root disk can go to the trash.
         case trash
     }
 

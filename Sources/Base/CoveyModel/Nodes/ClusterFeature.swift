@@ -43,6 +43,8 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case sleep
     /// Forking and removing stacks.
     case stackForks = "stack-forks"
+    /// Protecting volumes against deletion.
+    case protectedVolumes = "protected-volumes"
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

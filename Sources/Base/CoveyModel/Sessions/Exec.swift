@@ -154,6 +154,10 @@ package struct Leak: Hashable, Codable, Sendable {
     package var expiresAt: Timestamp?
     /// The name of the node that has it. Only a list of the trash says it.
     package var node: String?
+    /// The stack or Compose project that the resource belonged to.
+    package var stack: String?
+    /// Whether it is a copy that a migration or a replication left behind, or the root disk of a service's replica.
+    @FalseWhenAbsent package var redundant = false
 
     /// Makes a leak.
     package init(id: String, kind: String, name: String, reason: String) {
@@ -162,6 +166,12 @@ package struct Leak: Hashable, Codable, Sendable {
         self.name = name
         self.reason = reason
     }
+
+    /// The name of what the data belonged to.
+    package var formerName: String? { resource?.split(separator: " ", maxSplits: 1).dropFirst().first.map(String.init) }
+
+    /// Whether its data is older than another's.
+    package func precedes(_ other: Leak) -> Bool { modifiedAt?.milliseconds ?? 0 < other.modifiedAt?.milliseconds ?? 0 }
 }
 
 /// What a daemon says of itself.

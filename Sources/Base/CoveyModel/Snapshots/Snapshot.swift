@@ -32,8 +32,9 @@ package struct SnapshotSpec: Hashable, Codable, Sendable {
     package var wantsMemory: Bool
     /// Whether it is to be deleted.
     package var deleting: Bool
-    /// Whether its schedule has asked for that, so that it goes to the trash.
+    /// Whether its schedule has asked for that.
     @FalseWhenAbsent package var expired = false
+    @Boxed package var removal: Removal?
 
     /// What is wanted of one that was just asked for.
     package init(machine: MachineSource, content: MachineSpec, parent: SnapshotID? = nil, wantsMemory: Bool = false) {

@@ -75,6 +75,12 @@ package struct StackRemoval: Hashable, Codable, Sendable {
     package var services: Set<ServiceID> = []
     package var volumes: Set<VolumeID> = []
     package var networks: Set<NetworkID> = []
+    /// What may happen to the volumes' data; nil is ``Disposal/keep``.
+    package var disposal: Disposal?
+    /// When it was last requested. A refusal from before that is tried again at once.
+    package var requestedAt: Timestamp?
+    /// Why it waits for room in the trash.
+    package var obstacle: String?
 
     package init(because reason: DeletionReason) { self.reason = reason.rawValue }
 }

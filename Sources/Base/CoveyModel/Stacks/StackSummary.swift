@@ -40,10 +40,15 @@ package struct StackSummary: Hashable, Codable, Sendable {
         expiresAt = record.spec.fork?.expiresAt
         backups = record.spec.backups
         backup = record.status.backup == BackupStatus() ? nil : record.status.backup
-        if let unfinished = record.unfinished {
+        if let obstacle = record.spec.removal?.obstacle {
+            warning =
+                "its removal waits, since \(obstacle); to delete the data: covey stack rm \(name) --volumes --purge"
+        } else if let unfinished = record.unfinished {
             warning = "it \(unfinished)"
         } else if let expiresAt, expiresAt <= now, let kept = members.machines.first(where: \.spec.isProtected) {
             warning = "its TTL has expired, but vm \(kept.metadata.name) is protected against deletion"
+        } else if let expiresAt, expiresAt <= now, let kept = members.volumes.first(where: \.spec.protected) {
+            warning = "its TTL has expired, but volume \(kept.metadata.name) is protected against deletion"
         } else if record.spec.restore != nil {
             warning = "its restore is unfinished, and no backup is made until it is repeated"
         } else if let error = backup?.lastError {

@@ -71,6 +71,11 @@ package struct VolumeSpec: Hashable, Codable, Sendable {
     package var attachments: [VolumeAttachment]
     /// Whether it is to be deleted.
     package var deleting: Bool
+    /// The name of its ``DeletionReason``.
+    package var deletionReason: String?
+    @Boxed package var removal: Removal?
+    /// Whether it refuses to be deleted or replaced.
+    @FalseWhenAbsent package var protected = false
 
     /// Makes a spec of a volume that nobody has.
     package init(size: ByteCount, format: VolumeFormat = .ext4, source: VolumeID? = nil) {
@@ -105,6 +110,13 @@ package struct VolumeStatus: Hashable, Codable, Sendable {
     package init(state: ArtifactState = .pending, node: NodeID? = nil) {
         self.state = state
         self.node = node
+    }
+
+    /// Continues the backup schedule and the replication of the volume whose place it takes.
+    package mutating func inheritProtection(of former: VolumeStatus) {
+        backups = former.backups.map { VolumeBackups(schedule: $0.schedule) }
+        replication = former.replication
+        replication?.replica = nil
     }
 }
 

@@ -22,7 +22,7 @@ struct StackRemover: Sendable {
         while true {
             let listing = try await repositories.stacks.list()
             var wait = Self.resync
-            steps = listing.items.contains { $0.spec.removal != nil } ? steps + 1 : 0
+            steps = listing.items.contains { $0.spec.removal.map { $0.obstacle == nil } == true } ? steps + 1 : 0
             for record in listing.items {
                 do {
                     wait = min(wait, try await reconcile(record, pause: Self.backoff.delay(attempt: steps / 8)))
@@ -41,16 +41,18 @@ struct StackRemover: Sendable {
     private func reconcile(_ record: StackRecord, pause: Duration) async throws -> Duration {
         let stacks = repositories.stacks
         guard record.spec.removal == nil else {
-            return try await stacks.advanceRemoval(of: record, from: node) ? Self.resync : pause
+            return switch try await stacks.advanceRemoval(of: record, from: node) {
+            case .done: Self.resync
+            case .underWay: pause
+            case .waiting: Stacks.removalRetry
+            }
         }
         guard let fork = record.spec.fork, let end = fork.deadline ?? fork.expiresAt else { return Self.resync }
         guard end <= now() else { return min(end.since(now()), Self.longestWait) }
         let isExpired = fork.deadline == nil
         let name = record.metadata.name
         let tenant = try Tenant(record.metadata.tenant)
-        // A stack file may name what was there before the copy, and nobody has given that a TTL.
-        let belongings =
-            isExpired ? try await stacks.belongings(of: name, in: tenant, labeledOnly: true) : StackBelongings()
+        let belongings = isExpired ? try await stacks.belongings(of: name, in: tenant) : StackBelongings()
         try await stacks.requestRemoval(
             of: name, in: tenant, with: belongings, because: isExpired ? .expired : .failedCreation
         ) { $0.spec.fork == fork }

@@ -72,7 +72,7 @@ package final class NodeAgent: Sendable {
             supervisor: host.supervisor)
         quarantine = Quarantine(
             inventory: services.inventory, supervisor: host.supervisor, kernels: services.kernels, recovery: recovery,
-            superseded: TrashController(recovery, diskLeft: host.diskLeft))
+            superseded: TrashController(recovery))
         storage = NodeStorage(
             node: node, repositories: repositories, images: host.images, kernels: host.kernels, volumes: host.volumes,
             copies: services.artifactCopies, quarantine: quarantine)
@@ -246,6 +246,11 @@ package final class NodeAgent: Sendable {
 
     /// The quarantined and the superseded data on this node.
     package func trash() async throws -> [Leak] { try await quarantine.trash() }
+
+    /// Why the trash could not keep all of some data, for people; nil if it could.
+    package func trashObstacle(to demand: TrashDemand) async throws -> String? {
+        try await node.gate.intake.obstacle(to: demand)
+    }
 
     /// Removes a leak by its id. Errors: ``ErrorCode/notFound``; ``ErrorCode/conflict`` for an unreadable record.
     package func purge(_ id: String) async throws { try await quarantine.purge(id) }

@@ -7,6 +7,7 @@ internal import Synchronization
 struct DataNote: Hashable, Codable, Sendable {
     var name: String?
     var tenant: String?
+    var labels: [String: String]?
     /// The last move to this node that is known to have completed.
     var generation: Int64 = 0
     /// The highest generation that another node is known to have had.
@@ -19,11 +20,17 @@ struct DataNote: Hashable, Codable, Sendable {
     var mounts: [VolumeMount] = []
     var mountsSince: Int64 = 0
     var format: VolumeFormat?
+    /// That of a removed volume, for its schedule and its replication.
+    @Boxed var status: VolumeStatus?
     var image: Image?
     var kernel: Kernel?
     var snapshot: Snapshot?
 
-    mutating func name<Subject>(after metadata: Metadata<Subject>) { (name, tenant) = (metadata.name, metadata.tenant) }
+    mutating func name<Subject>(after metadata: Metadata<Subject>) {
+        name = metadata.name
+        tenant = metadata.tenant
+        labels = metadata.labels.isEmpty ? nil : metadata.labels
+    }
 
     /// What this note of a VM or a volume says about a volume.
     func note(ofVolume id: VolumeID) -> DataNote {

@@ -12,8 +12,8 @@ struct DataRecovery: Sendable {
     let layers: DiskLayers
     let supervisor: any ProcessSupervisor
 
-    private var node: NodeContext { inventory.node }
-    private var repositories: Repositories { inventory.repositories }
+    var node: NodeContext { inventory.node }
+    var repositories: Repositories { inventory.repositories }
 
     /// Nil keeps the name or the tenant that the data had.
     func recover(_ data: NodeInventory.Quarantined, as name: String?, in tenant: Tenant?) async throws
@@ -24,13 +24,17 @@ struct DataRecovery: Sendable {
             throw CoveyError(.invalid, "the name of this \(entry.kind.rawValue) is not known", remedy: "add --as NAME")
         }
         let tenant = try tenant ?? note.tenant.map { try Tenant($0) } ?? .standard
+        let isItself = name == note.name && "\(tenant)" == note.tenant
         func metadata<Subject>(_ id: Identifier<Subject>) -> Metadata<Subject> {
-            Metadata(id: id, name: name, tenant: "\(tenant)", createdAt: node.clock.now())
+            Metadata(
+                id: id, name: name, tenant: "\(tenant)", labels: note.restoredLabels(entry.kind, isItself: isItself),
+                createdAt: node.clock.now())
         }
+        let ids = repositories.inventories
         do {
             switch entry.kind {
-            case .vm, .replica: try await recoverMachine(data, id, as: name, in: tenant)
-            case .volume: try await recoverVolume(data, metadata(repositories.inventories.nextID(Volume.self)))
+            case .vm, .replica: try await recoverMachine(data, id, metadata(ids.nextID(VirtualMachine.self)))
+            case .volume: try await recoverVolume(data, metadata(ids.nextID(Volume.self)), isItself: isItself)
             case .snapshot: try await recoverSnapshot(note, metadata(id.retyped()))
             case .image: try await recoverImage(note, metadata(id.retyped()))
             case .kernel: try await recoverKernel(note, metadata(id.retyped()))
@@ -47,8 +51,9 @@ struct DataRecovery: Sendable {
 
     /// It gets a new id, since the VM that it was may exist on another node.
     private func recoverMachine(
-        _ data: NodeInventory.Quarantined, _ old: MachineID, as name: String, in tenant: Tenant
+        _ data: NodeInventory.Quarantined, _ old: MachineID, _ metadata: Metadata<VirtualMachine>
     ) async throws {
+        let tenant = try Tenant(metadata.tenant)
         let source = data.entry.path
         guard var spec = data.note.machine else { throw Self.undescribed(data.entry.kind) }
         guard try await node.pool.run({ try listFolder(source).contains { $0.hasPrefix("root") } }) else {
@@ -71,13 +76,9 @@ struct DataRecovery: Sendable {
                 .map { NetworkAttachment(network: attachment.network, networkID: $0.metadata.id) }
         }
         try await disks.release(at: "\(source)/root")
-        let id = try await repositories.machines.create(
-            tenant, name: name, spec: spec, node: node.id,
-            requestID: "\(repositories.inventories.nextID(Operation.self))"
-        ).machine.metadata.id
-        let target = node.layout.folder(id)
-        // A daemon that dies here leaves a VM that has never run, and the data in quarantine.
-        try await node.leases.withRoot(of: id, named: name, for: .recovery) {
+        let target = node.layout.folder(metadata.id)
+        // The disk is in its place before the record exists, so the VM never starts without it.
+        try await committing(RecoveryIntent(kind: .vm, id: metadata.id, source: source), data.note) { [spec] in
             try await layers.withChainsLocked {
                 try await node.pool.run {
                     for name in ["handle.json", "run.json", "copy-guest.json", "suspended", "outgoing", "move", "task"]
@@ -85,15 +86,17 @@ struct DataRecovery: Sendable {
                         try removeTree("\(source)/\(name)")
                     }
                     try check("rename", target) { rename(source, target) }
-                    try removeFile("\(target)/\(TrashEntry.recordName)")
                     try syncFolder(parentFolder(target))
                 }
             }
-            try await repositories.machines.writer(for: id, on: node.id).updateStatus { $0.copiedFrom = old }
+            try node.faults.reach("recover.placed")
+            try await repositories.machines.recover(metadata, spec: spec, from: old, on: node.id)
         }
     }
 
-    private func recoverVolume(_ data: NodeInventory.Quarantined, _ metadata: Metadata<Volume>) async throws {
+    private func recoverVolume(_ data: NodeInventory.Quarantined, _ metadata: Metadata<Volume>, isItself: Bool)
+        async throws
+    {
         let (source, library) = (data.entry.path, inventory.volumes)
         for user in try await inventory.quarantined([.vm])
         where user.entry.suffix.isEmpty
@@ -105,19 +108,19 @@ struct DataRecovery: Sendable {
             try FileFacts(source).kind == .file ? source : try listFiles(in: source).first.map { "\(source)/\($0)" }
         }
         guard let file else { throw CoveyError(.conflict, "\(source) is empty", remedy: "purge it") }
-        try await library.install(file, as: metadata.id)
-        let stored = try await library.volume(metadata.id)
-        var status = VolumeStatus(state: .ready, node: node.id)
-        (status.size, status.allocated) = (stored.size, stored.allocated)
-        let spec = VolumeSpec(size: stored.size, format: data.note.format ?? .ext4)
-        do { try await repositories.inventories.add(Volume(metadata: metadata, spec: spec, status: status)) } catch let
-            error
-            as CoveyError where !error.isOutage
-        {
-            try await node.gate.discard(.volume(metadata.id, nil), because: .incomplete)
-            throw error
+        let entry = parentFolder(source)
+        let isInTrash = fileExists("\(entry)/\(TrashEntry.recordName)")
+        let intent = RecoveryIntent(kind: .volume, id: metadata.id.retyped(), source: isInTrash ? entry : source)
+        try await committing(intent, data.note) {
+            try await library.install(file, as: metadata.id)
+            let stored = try await library.volume(metadata.id)
+            var status = VolumeStatus(node: node.id)
+            status.becomeReady(stored)
+            if isItself, let former = data.note.status { status.inheritProtection(of: former) }
+            let spec = VolumeSpec(size: stored.size, format: data.note.format ?? .ext4)
+            try node.faults.reach("recover.placed")
+            try await repositories.inventories.add(Volume(metadata: metadata, spec: spec, status: status))
         }
-        try await node.gate.discard(.directory(source), because: .installed)
     }
 
     private func recoverSnapshot(_ note: DataNote, _ metadata: Metadata<Snapshot>) async throws {
@@ -128,7 +131,10 @@ struct DataRecovery: Sendable {
         }
         try Names.check(metadata.name, kind: "snapshot")
         try await requireImage(snapshot.spec.content.imageID)
-        (snapshot.metadata, snapshot.status.node, snapshot.spec.deleting) = (metadata, node.id, false)
+        snapshot.metadata = metadata
+        snapshot.status.node = node.id
+        snapshot.spec.deleting = false
+        snapshot.spec.removal = nil
         _ = try await repositories.snapshots.add(snapshot)
     }
 
@@ -175,5 +181,26 @@ struct DataRecovery: Sendable {
         CoveyError(
             .unsupported, "this node has no description of the \(kind.rawValue) that the data belonged to",
             remedy: "copy its files by hand; covey trash ls -o json shows where they are")
+    }
+}
+
+extension DataNote {
+    /// Only under its own name does it return to its stack, which would otherwise prune it or count it twice.
+    fileprivate func restoredLabels(_ kind: DataKind, isItself: Bool) -> [String: String] {
+        let all = labels ?? [:]
+        switch kind {
+        case .volume: return isItself ? all : all.withoutOwners.filter { $0.key != Volume.anonymousLabel }
+        case .vm, .replica:
+            // Compose would take it for its container, and start it without its volumes.
+            let kept = all.withoutOwners
+            let isMember = isItself && all[ReplicatedService.label] == nil
+            return all.filter { kept[$0.key] != nil || isMember && $0.key == Metadata<VirtualMachine>.stackLabel }
+        case .snapshot:
+            // Each of these would have it deleted again.
+            return all.filter {
+                ![SnapshotSchedule.label, Snapshot.replicaLabel, Snapshot.ownerLabel].contains($0.key)
+            }
+        case .image, .kernel: return [:]
+        }
     }
 }

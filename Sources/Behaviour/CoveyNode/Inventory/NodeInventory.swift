@@ -120,7 +120,7 @@ final class NodeInventory: Sendable {
         guard try await !state().retained.contains("\(id)") else { return }
         // Superseded disks are of no use without it.
         for entry in try await node.trashEntries() where entry.record?.note.backing == id {
-            try await node.gate.discard(.directory(entry.path), because: .evicted)
+            try await node.gate.evict(entry, because: "the image below it was removed")
         }
         try await node.gate.discard(.image(id), because: .requested)
     }

@@ -35,7 +35,7 @@ struct Deletion {
                 try await outputs.result(of: assignment) ?? setupError.map { .init(.startFailed, message: $0.message) }
         }
         try await channels.forget(vm.id)
-        try await vm.node.gate.discard(.machine(vm.id, machine), because: machine.reasonToDiscard)
+        let note = try await vm.node.gate.remove(machine)
         try vm.faults.reach("delete.disk")
         let owned = [machine.status.forking, machine.status.suspended?.template, machine.pendingFork?.template]
         for case let template? in owned { try await templates.remove(template) }
@@ -48,7 +48,7 @@ struct Deletion {
         for id in machine.volumesToDiscard.compactMap(\.volumeID) { try await vm.store.discard(volume: id) }
         try vm.faults.reach("delete.removed")
         try await operations.finishAfterDeletion(
-            startError: machine.spec.removeWhenStopped ? setupError ?? machine.status.lastError : nil)
+            note: note, startError: machine.spec.removeWhenStopped ? setupError ?? machine.status.lastError : nil)
     }
 
     private func deleteOwnedSnapshots() async throws {
@@ -56,7 +56,6 @@ struct Deletion {
         for snapshot in try await records.list(labels: [Snapshot.ownerLabel: "\(vm.id)"]).items
         where !snapshot.spec.deleting {
             do {
-                try await records.checkUnused(snapshot)
                 _ = try await records.requestRemoval(
                     snapshot.metadata.id, node: vm.node.id, requestID: "owner-\(snapshot.metadata.id)")
             } catch let error as CoveyError where error.code == .conflict || error.code == .notFound { continue }
@@ -65,16 +64,6 @@ struct Deletion {
 }
 
 extension VirtualMachine {
-    fileprivate var reasonToDiscard: DeletionGate.Reason {
-        switch spec.deletionReason.flatMap(DeletionReason.init) {
-        case .expired: spec.leavesTrash ? .expired : .temporary
-        case .replaced: spec.leavesTrash ? .replaced : .temporary
-        case .finished: .temporary
-        case .failedCreation: .incomplete
-        case .requested, nil: .requested
-        }
-    }
-
     /// Its anonymous volumes under `--rm`, or else the copies that it got for a first run that never began.
     fileprivate var volumesToDiscard: [VolumeMount] {
         if spec.removeWhenStopped { return spec.declaredVolumes.filter(\.anonymous) }

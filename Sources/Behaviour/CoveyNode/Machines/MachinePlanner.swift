@@ -85,11 +85,14 @@ package struct MachinePlanner: Sendable {
     package init(backoff: Backoff = Backoff()) { self.backoff = backoff }
 
     /// The next action.
+    ///
+    /// - Parameter leavesTrash: Whether its deletion keeps its root disk.
     package func next(
-        _ spec: MachineSpec, _ status: MachineStatus, presence: RunPresence, now: Timestamp
+        _ spec: MachineSpec, _ status: MachineStatus, presence: RunPresence, now: Timestamp, leavesTrash: Bool = false
     ) -> MachineAction {
         if spec.deleting {
-            guard case .alive = presence, case let mode = spec.ending(status), mode != .powerOff else { return .delete }
+            let mode = spec.ending(status, leavesTrash: leavesTrash)
+            guard case .alive = presence, mode != .powerOff else { return .delete }
             return .stop(mode)
         }
         if let instant = spec.expiresAt, now >= instant { return .expire }

@@ -121,7 +121,9 @@ struct MachineWorker {
 
     private func plan(_ machine: VirtualMachine) -> MachineAction {
         var action = MachinePlanner(backoff: vm.settings.backoff)
-            .next(machine.spec, machine.status, presence: vm.slot.presence, now: vm.clock.now())
+            .next(
+                machine.spec, machine.status, presence: vm.slot.presence, now: vm.clock.now(),
+                leavesTrash: machine.leavesTrash)
         for hook in hooks.plan { action = hook.adjust(action, for: machine) }
         return vm.run?.state.constrain(action, machine.spec) ?? action
     }

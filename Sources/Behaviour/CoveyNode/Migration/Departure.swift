@@ -34,7 +34,7 @@ struct Departure: Sendable {
 
     func removeFiles(of machine: VirtualMachine) async throws {
         try await channels.forget(vm.id)
-        let reason: DeletionGate.Reason = machine.spec.role.allows(.trash) ? .moved : .temporary
+        let reason: DeletionGate.Reason = machine.isScratch ? .temporary : .moved
         for id in machine.spec.volumeIDs { try await vm.node.gate.discard(.volume(id, machine), because: .moved) }
         try await vm.node.gate.discard(.machine(vm.id, machine), because: reason)
         try await layers.collect()

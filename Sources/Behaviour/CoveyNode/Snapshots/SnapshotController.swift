@@ -57,9 +57,15 @@ final class SnapshotController: Sendable {
             where machine.beginsAsCopy && machine.isItsOwnOrigin && machine.spec.origin?.template == id.template {
                 try await machines.writer(machine.metadata.id).updateSpec { $0.origin = nil }
             }
-            try await files.remove(id.template, because: snapshot.spec.expired ? .expired : .requested)
+            let note: String?
+            do { note = try await files.remove(snapshot) } catch let refusal as TrashRefusal {
+                try await records.refuseRemoval(of: snapshot, because: refusal.error)
+                return .zero
+            }
             try node.faults.reach("snapshot.removed")
-            try await settle(id)
+            try await settle(id, note: note)
+        } else if let refusal = snapshot.spec.removal?.refusal {
+            try await settle(id, upTo: snapshot.metadata.generation, error: refusal.error)
         } else if snapshot.status.state.isAwaited {
             // An import that fails may not come to take it back, and nothing says so.
             if files.imports.isTaken(id) { return .seconds(5) }
@@ -78,10 +84,17 @@ final class SnapshotController: Sendable {
         }
     }
 
-    private func settle(_ id: SnapshotID) async throws {
-        for operation in try await operations.listUnfinished(node: node.id, target: "\(id)").items {
+    private func settle(_ id: SnapshotID, upTo generation: Int64 = .max, note: String? = nil, error: CoveyError? = nil)
+        async throws
+    {
+        for operation in try await operations.listUnfinished(node: node.id, target: "\(id)").items
+        where operation.spec.generation <= generation {
             do {
-                try await operations.updateStatus(operation.metadata.id) { $0.state = .succeeded }
+                try await operations.updateStatus(operation.metadata.id) { status in
+                    status.state = error == nil ? .succeeded : .failed
+                    status.error = error
+                    status.note = note
+                }
             } catch let error as CoveyError where error.code == .conflict || error.code == .notFound {
                 // It is final already, or was pruned.
             }

@@ -114,6 +114,15 @@ final class SnapshotFiles: Sendable {
         try await records.remove(template.snapshot)
     }
 
+    /// The same for one that is deleted. Returns what has become of its data. Errors: ``TrashRefusal``.
+    func remove(_ snapshot: Snapshot) async throws -> String? {
+        let note = try await node.gate.remove(snapshot)
+        try node.faults.reach("snapshot.files")
+        try await layers.collect()
+        try await records.remove(snapshot.metadata.id)
+        return note
+    }
+
     func removeFiles(_ template: TemplateID, because reason: DeletionGate.Reason) async throws {
         try await node.gate.discard(.snapshot(template), because: reason)
         try node.faults.reach("snapshot.files")

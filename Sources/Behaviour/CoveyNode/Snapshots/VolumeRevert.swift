@@ -81,12 +81,7 @@ struct VolumeRevert: Sendable {
         let reason = "it was reverted to snapshot \(snapshot.metadata.name)"
         let volumes = machine.spec.writableVolumes.compactMap(\.volumeID).filter(
             snapshot.status.volumes.map(\.id).contains)
-        return try await vm.pool.run { [trash = vm.node.gate.trash] in
-            let root =
-                machine.spec.role.allows(.trash) ? try trash.addRootDisk(of: vm.id, machine, because: reason) : nil
-            return try ([root] + volumes.map { try trash.add(volume: $0, of: machine, because: reason) }).compactMap(
-                \.self)
-        }
+        return try await vm.node.gate.intake.keep(machine, volumes: volumes, because: reason)
     }
 
     private func stage(_ snapshot: Snapshot) async throws {

@@ -19,6 +19,9 @@ struct Removers: Sendable {
 }
 
 /// Removes a node's disks, layers, images, kernels, snapshots and replicas. Nothing else does.
+///
+/// The data of a resource that is deleted goes through `remove`, which reads from the record whether the trash gets it.
+/// ``discard(_:because:)`` is for copies, and for files that never had a record.
 struct DeletionGate: Sendable {
     enum Item: Sendable {
         /// A VM's directory, with the VM if its record is at hand.
@@ -41,22 +44,19 @@ struct DeletionGate: Sendable {
     }
 
     enum Reason: String, Sendable {
-        case requested = "a user has deleted it"
+        case requested = "a user has purged it"
         case temporary = "it was temporary"
         case incomplete = "it was never complete"
         case unused = "nothing reads from it"
         case installed = "its data is in its place"
         case evicted = "its time in the trash is over"
-        case expired = "its time to live or its retention ended"
-        case replaced = "it was replaced, or its service was scaled down"
-        case restoredOver = "a backup was restored in its place"
         case moved = "it moved to another node"
         case obsoleteReplica = "a replica that nothing needs"
 
-        /// Whether Covey has concluded that the data is no longer wanted.
+        /// Whether Covey has concluded that another node has the data.
         var leavesTrash: Bool {
             switch self {
-            case .expired, .replaced, .restoredOver, .moved, .obsoleteReplica: true
+            case .moved, .obsoleteReplica: true
             case .requested, .temporary, .incomplete, .unused, .installed, .evicted: false
             }
         }
@@ -66,23 +66,65 @@ struct DeletionGate: Sendable {
     struct Pass: Sendable { fileprivate init() {} }
 
     let trash: Trash
+    let intake: TrashIntake
     private let removers: Removers
     private let layout: NodeLayout
     private let pool: BlockingPool
     private let logger: Logger
 
     init(_ host: MachineHost, notes: DataNotes) {
-        trash = Trash(host, notes: notes)
+        trash = Trash(host)
+        intake = TrashIntake(host, trash: trash, notes: notes)
         removers = host.removers
         layout = host.layout
         pool = host.pool
         logger = host.logger
     }
 
+    /// Removes the root disk and the directory of a deleted VM. Returns what has become of the disk, for people.
+    func remove(_ machine: VirtualMachine) async throws -> String? {
+        let note = machine.leavesTrash ? try await intake.keep(machine) : nil
+        try await delete(.machine(machine.metadata.id, machine))
+        return note
+    }
+
+    /// The same for a volume. Errors: ``TrashRefusal``, and nothing has changed.
+    func remove(_ volume: Volume) async throws -> String? {
+        let reason = DeletionReason(stored: volume.spec.deletionReason)
+        let isKept = volume.leavesTrash(because: reason) && volume.spec.removal?.disposal != .purge
+        let note = isKept ? try await intake.keep(volume, because: reason) : nil
+        try await delete(.volume(volume.metadata.id, nil))
+        return note
+    }
+
+    /// The same for a snapshot.
+    func remove(_ snapshot: Snapshot) async throws -> String? {
+        let isKept = snapshot.leavesTrash && snapshot.spec.removal?.disposal != .purge
+        let note = isKept ? try await intake.keep(snapshot) : nil
+        try await delete(.snapshot(snapshot.metadata.id.template))
+        return note
+    }
+
+    /// Removes an entry of the trash before its time, with an event.
+    func evict(_ entry: TrashEntry, because cause: String) async throws {
+        let message = "\(entry.id) has left the trash before its time, since \(cause)"
+        func report() async throws {
+            try await intake.report(message, entry.kind, entry.subject, entry.record?.note, at: entry.path)
+        }
+        // On a full disk, the event may fit only afterwards.
+        let isReported = (try? await report()) != nil
+        try await delete(.directory(entry.path))
+        if !isReported { try await report() }
+    }
+
     /// Removes something; idempotent. Layers that it leaves unused stay until ``DiskLayers/collect()``.
     func discard(_ item: Item, because reason: Reason) async throws {
-        if reason.leavesTrash { try await pool.run { try keep(item, because: reason) } }
-        logger.debug("removing data", metadata: ["item": "\(item.name)", "reason": "\(reason.rawValue)"])
+        if reason.leavesTrash { try await intake.keep(copy: item, because: reason.rawValue) }
+        try await delete(item)
+    }
+
+    private func delete(_ item: Item) async throws {
+        logger.debug("removing data", metadata: ["item": "\(item.name)"])
         switch item {
         case .machine(let id, _):
             try await removers.disks.remove(at: layout.disk(id))
@@ -102,18 +144,6 @@ struct DeletionGate: Sendable {
         case .kernels(let kept): _ = try await removers.kernels.sweep(keeping: kept)
         case .copy(let copy, _): try await pool.run { try copy.remove(Pass()) }
         case .directory(let path): try await pool.run { try removeTree(path) }
-        }
-    }
-
-    /// Blocks.
-    private func keep(_ item: Item, because reason: Reason) throws {
-        switch item {
-        case .machine(let id, let machine): try trash.addRootDisk(of: id, machine, because: reason.rawValue)
-        case .volume(let id, let machine): try trash.add(volume: id, of: machine, because: reason.rawValue)
-        case .snapshot(let id): try trash.add(snapshot: id, because: reason.rawValue)
-        case .copy(let copy, let note): try trash.add(copy, note, because: reason.rawValue)
-        // They are working files, or can be had again from the resource's owner.
-        case .disk, .layer, .image, .kernel, .images, .kernels, .directory: break
         }
     }
 }

@@ -3,34 +3,32 @@ internal import CoveyStorage
 internal import CoveySystem
 internal import FoundationEssentials
 internal import Glibc
-internal import Logging
+internal import Synchronization
 
 /// Gives the files of data that is about to be removed or replaced a second name. All methods block, and are idempotent.
-struct Trash: Sendable {
-    private typealias Link = (path: String, name: String)
-
+final class Trash: Sendable {
     /// Begins the name of an entry that is being made.
     static let staging = ".new-"
 
     /// Yields after each new entry.
     let additions = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
-    private let node: NodeID
+    let policy: TrashPolicy
     private let layout: NodeLayout
     private let volumes: any VolumeLibrary
-    private let notes: DataNotes
     private let clock: NodeClock
-    private let logger: Logger
-    private let isOn: Bool
+    private let diskLeft: (@Sendable () throws -> ByteCount)?
+    /// The entries by their paths. Its lock makes an admission and its entry one step.
+    private let known = Mutex<[String: TrashEntry]>([:])
 
-    init(_ host: MachineHost, notes: DataNotes) {
-        node = host.node
+    init(_ host: MachineHost) {
         layout = host.layout
         volumes = host.volumes
-        self.notes = notes
         clock = host.clock
-        logger = host.logger
-        isOn = host.settings.trashTime > .zero
+        diskLeft = host.diskLeft
+        policy = TrashPolicy(time: host.settings.trashTime, limit: host.settings.trashLimit)
     }
+
+    var isOn: Bool { policy.time > .zero }
 
     /// Volumes have their own, since they may be on another file system.
     private var volumeDirectory: String { "\(parentFolder(volumes.place(VolumeID(high: 0, low: 0))))/.trash" }
@@ -42,93 +40,124 @@ struct Trash: Sendable {
         }
     }
 
-    /// Each `add` returns the new entry's directory; nil if there is none.
-    @discardableResult
-    func addRootDisk(of id: MachineID, _ machine: VirtualMachine?, because reason: String) throws -> String? {
-        var note = notes.read(.vm, "\(id)")
-        if let machine { note.describe(machine, on: node) }
-        let links = try files(in: layout.folder(id), prefix: "root")
-        return try add(links, .vm, id, record(reason, note), in: layout.trash)
-    }
-
-    @discardableResult
-    func add(volume id: VolumeID, of machine: VirtualMachine?, because reason: String) throws -> String? {
-        var note = notes.read(.volume, "\(id)")
-        note.name = note.name ?? machine?.spec.volumes.first { $0.volumeID == id }?.volume
-        note.tenant = note.tenant ?? machine?.metadata.tenant
-        let place = volumes.place(id)
-        let isFile = try fileExists(place) && FileFacts(place).kind == .file
-        let paths = isFile ? [place] : try files(in: place, prefix: "").map(\.path)
-        let links = paths.prefix(1).map { ($0, TrashEntry.volumeName) }
-        return try add(links, .volume, id.retyped(), record(reason, note), in: volumeDirectory)
-    }
-
-    func add(snapshot id: TemplateID, because reason: String) throws {
-        let links = try files(in: layout.snapshots, prefix: "\(id)")
-        try add(links, .snapshot, id.retyped(), record(reason, notes.read(.snapshot, "\(id)")), in: layout.trash)
-    }
-
-    /// Each disk of a copy becomes an entry, unless its file lives on under another name.
-    func add(_ copy: StoredCopy, _ note: DataNote, because reason: String) throws {
-        guard try copy.settle() != nil, let manifest = try copy.complete() else { return }
-        for name in manifest.files.map(\.name) {
-            let path = "\(copy.path)/\(name)"
-            guard try !FileIdentity(path).isShared else { continue }
-            if name == CopyName.root {
-                var entry = record(reason, note)
-                entry.imageDigest = manifest.header.imageDigest
-                try add([(path, TrashEntry.replicaRoot)], .vm, manifest.header.machine, entry, in: layout.trash)
-            } else if let id = CopyName.volumeID(in: name) {
-                let entry = record(reason, note.note(ofVolume: id))
-                try add([(path, TrashEntry.volumeName)], .volume, id.retyped(), entry, in: layout.trash)
-            }
+    /// The entries that are due, and whether any other can still expire.
+    func evictions() throws -> (due: [(entry: TrashEntry, cause: TrashPolicy.Cause)], hasMore: Bool) {
+        try known.withLock { known in
+            let items = try refresh(&known)
+            let due = policy.evictions(among: items, free: try diskLeft?(), at: clock.now())
+            return (due.compactMap { item, cause in known[item.path].map { ($0, cause) } }, items.count > due.count)
         }
     }
 
-    private func record(_ reason: String, _ note: DataNote) -> TrashEntry.Record {
-        TrashEntry.Record(reason: reason, at: clock.now(), note: note)
+    /// Why it could not keep all of some data; nil if it could, or is off.
+    ///
+    /// - Parameter written: The space that will be taken meanwhile.
+    func obstacle(to candidates: [TrashCandidate], sparesVolumes: Bool = false, written: ByteCount = ByteCount(0))
+        throws -> String?
+    {
+        guard isOn else { return nil }
+        return try known.withLock { try obstacle(to: candidates, &$0, sparesVolumes: sparesVolumes, written: written) }
+    }
+
+    /// Returns why it cannot keep the data; nil if that has an entry now.
+    func add(_ candidate: TrashCandidate, sparesVolumes: Bool) throws -> String? {
+        try known.withLock { known in
+            if fileExists(candidate.path) { return nil }
+            if let obstacle = try obstacle(to: [candidate], &known, sparesVolumes: sparesVolumes, written: ByteCount(0))
+            {
+                return obstacle
+            }
+            return try link(candidate) ? nil : policy.explain(.space)
+        }
+    }
+
+    func candidate(rootDiskOf id: MachineID, _ record: TrashEntry.Record) throws -> TrashCandidate? {
+        try TrashCandidate(
+            .vm, id, links: files(in: layout.folder(id), prefix: "root"), record: record, in: layout.trash)
+    }
+
+    func candidate(volume id: VolumeID, _ record: TrashEntry.Record) throws -> TrashCandidate? {
+        let place = volumes.place(id)
+        let isFile = try fileExists(place) && FileFacts(place).kind == .file
+        guard let file = isFile ? place : try files(in: place, prefix: "").first?.path else { return nil }
+        return try candidate(volume: id, file: file, record)
+    }
+
+    func candidate(snapshot id: TemplateID, _ record: TrashEntry.Record) throws -> TrashCandidate? {
+        try TrashCandidate(
+            .snapshot, id.retyped(), links: files(in: layout.snapshots, prefix: "\(id)"), record: record,
+            in: layout.trash)
+    }
+
+    /// One for each disk of a copy, unless its file lives on under another name.
+    func candidates(_ copy: StoredCopy, _ record: TrashEntry.Record) throws -> [TrashCandidate] {
+        guard try copy.settle() != nil, let manifest = try copy.complete() else { return [] }
+        return try manifest.files.map(\.name).compactMap { name in
+            let path = "\(copy.path)/\(name)"
+            guard try !FileIdentity(path).isShared else { return nil }
+            var record = record
+            if let id = CopyName.volumeID(in: name) {
+                record.note = record.note.note(ofVolume: id)
+                return try candidate(volume: id, file: path, record)
+            }
+            guard name == CopyName.root else { return nil }
+            record.imageDigest = manifest.header.imageDigest
+            return try TrashCandidate(
+                .vm, manifest.header.machine, links: [(path, TrashEntry.replicaRoot)], record: record, in: layout.trash)
+        }
+    }
+
+    private func candidate(volume id: VolumeID, file: String, _ record: TrashEntry.Record) throws -> TrashCandidate? {
+        try TrashCandidate(
+            .volume, id.retyped(), links: [(file, TrashEntry.volumeName)], record: record, in: volumeDirectory)
+    }
+
+    private func obstacle(
+        to candidates: [TrashCandidate], _ known: inout [String: TrashEntry], sparesVolumes: Bool, written: ByteCount
+    ) throws -> String? {
+        let items = try refresh(&known)
+        return policy.obstacle(
+            to: candidates.filter { known[$0.path] == nil }.map(\.item), beside: items, sparesVolumes: sparesVolumes,
+            free: try diskLeft.map { ByteCount(max(0, try $0().bytes - written.bytes)) }, at: clock.now())
+    }
+
+    /// Reads only the entries that are new. Returns those that can expire.
+    private func refresh(_ known: inout [String: TrashEntry]) throws -> [TrashPolicy.Item] {
+        let entries = try paths().compactMap { known[$0] ?? TrashEntry(at: $0) }.filter { $0.record != nil }
+        known = Dictionary(uniqueKeysWithValues: entries.map { ($0.path, $0) })
+        return entries.compactMap(\.item)
     }
 
     /// The files whose names in a directory have a prefix, and those in such directories.
-    private func files(in directory: String, prefix: String) throws -> [Link] {
+    private func files(in directory: String, prefix: String) throws -> [TrashCandidate.Link] {
         guard fileExists(directory) else { return [] }
-        return try listFolder(directory).filter { $0.hasPrefix(prefix) }.flatMap { name -> [Link] in
+        return try listFolder(directory).filter { $0.hasPrefix(prefix) }.flatMap { name -> [TrashCandidate.Link] in
             let path = "\(directory)/\(name)"
             guard try FileFacts(path).kind == .folder else { return [(path, name)] }
             return try listFiles(in: path).map { ("\(path)/\($0)", "\(name)/\($0)") }
         }
     }
 
-    /// On a full disk nothing is kept: the entry would be evicted at once.
-    @discardableResult
-    private func add(
-        _ links: [Link], _ kind: DataKind, _ id: MachineID, _ record: TrashEntry.Record, in directory: String
-    )
-        throws -> String?
-    {
-        guard isOn, !links.isEmpty else { return nil }
-        // The same files get the same name, so that a repeat finds them.
-        let number = try links.reduce(UInt64(0)) { try $0 &+ FileIdentity($1.path).inode }
-        let name = "\(kind.rawValue)_\(id)_\(number)"
-        let entry = "\(directory)/\(name)"
-        let staged = "\(directory)/\(Self.staging)\(name)"
-        if fileExists(entry) { return entry }
+    /// Returns false on a full disk.
+    private func link(_ candidate: TrashCandidate) throws -> Bool {
+        let directory = parentFolder(candidate.path)
+        let staged = "\(directory)/\(Self.staging)\(candidate.path.dropFirst(directory.count + 1))"
         do {
             try removeTree(staged)
-            for link in links {
+            for link in candidate.links {
                 let target = "\(staged)/\(link.name)"
                 try makeFolder(parentFolder(target))
                 try check("link", target) { Glibc.link(link.path, target) }
             }
-            try writeFileAtomically("\(staged)/\(TrashEntry.recordName)", Array(try JSONEncoder().encode(record)))
-            try check("rename", entry) { rename(staged, entry) }
+            try writeFileAtomically(
+                "\(staged)/\(TrashEntry.recordName)", Array(try JSONEncoder().encode(candidate.record)))
+            try check("rename", candidate.path) { rename(staged, candidate.path) }
             try syncFolder(directory)
         } catch let error as SystemError where error.isErrno(ENOSPC) || error.isErrno(EDQUOT) {
-            logger.warning("no space to keep data in the trash", metadata: ["id": "\(id)"])
             try removeTree(staged)
-            return nil
+            return false
         }
         additions.continuation.yield()
-        return entry
+        return true
     }
 }

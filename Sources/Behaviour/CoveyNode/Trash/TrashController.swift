@@ -11,21 +11,18 @@ final class TrashController: Sendable {
     private static let interval = Duration.seconds(5)
 
     private let recovery: DataRecovery
-    private let diskLeft: (@Sendable () throws -> ByteCount)?
     /// Nothing may be removed while it is restored.
     private let turns = Turns<String>()
     private var node: NodeContext { recovery.inventory.node }
 
-    init(_ recovery: DataRecovery, diskLeft: (@Sendable () throws -> ByteCount)?) {
-        self.recovery = recovery
-        self.diskLeft = diskLeft
-    }
+    init(_ recovery: DataRecovery) { self.recovery = recovery }
 
-    /// Removes the entries that an earlier daemon did not finish. It precedes all other work.
+    /// Settles the entries and the restores that an earlier daemon did not finish. It precedes all other work.
     func open() async throws {
         for path in try await paths() where path.hasPrefix("\(parentFolder(path))/\(Trash.staging)") {
             try await node.gate.discard(.directory(path), because: .incomplete)
         }
+        try await node.overOutages { try await recovery.settleInterrupted() }
     }
 
     /// Evicts entries until it is cancelled.
@@ -33,14 +30,14 @@ final class TrashController: Sendable {
         let additions = node.gate.trash.additions
         additions.continuation.yield()
         for await _ in additions.stream {
-            var known: [String: TrashEntry] = [:]
+            var hasMore = true
             repeat {
-                do { known = try await evict(known: known) } catch {
+                do { hasMore = try await evict() } catch {
                     try Task.checkCancellation()
                     node.logger.warning("cannot empty the trash", metadata: ["error": "\(error)"])
                 }
-                if !known.isEmpty { try await node.clock.sleep(Self.interval) }
-            } while !known.isEmpty
+                if hasMore { try await node.clock.sleep(Self.interval) }
+            } while hasMore
         }
     }
 
@@ -54,6 +51,8 @@ final class TrashController: Sendable {
             leak.modifiedAt = entry.record?.at
             leak.expiresAt = entry.record?.at.advanced(by: node.settings.trashTime)
             leak.size = entry.size
+            leak.stack = entry.record?.note.labels?.stackName
+            leak.redundant = entry.record?.redundant == true
             return leak
         }
     }
@@ -67,6 +66,7 @@ final class TrashController: Sendable {
     /// See ``NodeAgent/recover(_:as:in:)``.
     func restore(_ id: String, as name: String?, in tenant: Tenant?) async throws -> ResourceReference {
         try await with(id) { entry in
+            try await requireTenant(tenant ?? entry.record?.note.tenant.map { try Tenant($0) })
             let restored = try await restore(entry, as: name, in: tenant)
             try await node.gate.discard(.directory(entry.path), because: .installed)
             return restored
@@ -84,27 +84,34 @@ final class TrashController: Sendable {
         }
     }
 
-    /// Returns the entries that are left and can expire.
-    private func evict(known: [String: TrashEntry]) async throws -> [String: TrashEntry] {
-        let paths = try await paths()
-        var entries = try await node.pool.run {
-            Dictionary(uniqueKeysWithValues: paths.compactMap { known[$0] ?? TrashEntry(at: $0) }.map { ($0.path, $0) })
-        }.filter { $0.value.record != nil }
-        let items = entries.values.compactMap { entry in
-            entry.record.map {
-                TrashPolicy.Item(path: entry.path, tenant: $0.note.tenant ?? "", at: $0.at, size: entry.size)
+    /// Returns whether entries are left that can expire.
+    private func evict() async throws -> Bool {
+        let trash = node.gate.trash
+        let (due, hasMore) = try await node.pool.run { try trash.evictions() }
+        var isBusy = false
+        for (entry, cause) in due {
+            guard !turns.isTaken(entry.id) else {
+                isBusy = true
+                continue
+            }
+            try await turns.run(entry.id) {
+                guard fileExists(entry.path) else { return }
+                if cause == .time { return try await node.gate.discard(.directory(entry.path), because: .evicted) }
+                try await node.gate.evict(entry, because: trash.policy.explain(cause))
             }
         }
-        guard !items.isEmpty else { return [:] }
-        let free = try await node.pool.run { [diskLeft] in try diskLeft?() }
-        let policy = TrashPolicy(time: node.settings.trashTime, limit: node.settings.trashLimit)
-        let evicted = policy.evictions(among: items, free: free, at: node.clock.now())
-        for item in evicted {
-            guard let entry = entries.removeValue(forKey: item.path), !turns.isTaken(entry.id) else { continue }
-            try await turns.run(entry.id) { try await node.gate.discard(.directory(entry.path), because: .evicted) }
-        }
-        if !evicted.isEmpty { try await recovery.layers.collect() }
-        return entries
+        if !due.isEmpty { try await recovery.layers.collect() }
+        return hasMore || isBusy
+    }
+
+    /// A resource would create its tenant again, without the quota that this had.
+    private func requireTenant(_ tenant: Tenant?) async throws {
+        let tenants = recovery.inventory.repositories.tenants
+        guard let tenant, tenant != .standard,
+            try await ifFound({ try await tenants.get(tenant, withUsage: false) }) == nil
+        else { return }
+        throw CoveyError.notFound(
+            "tenant", "\(tenant)", remedy: "create it with covey tenant create, or choose another with --into")
     }
 
     private func restore(_ entry: TrashEntry, as name: String?, in tenant: Tenant?) async throws -> ResourceReference {

@@ -11,6 +11,17 @@ struct TrashEntry: Sendable {
         var note: DataNote
         /// Set for the root disk of a replica, which is the raw file ``replicaRoot``.
         var imageDigest: String?
+        /// See ``Leak/redundant``.
+        @FalseWhenAbsent var redundant = false
+
+        func rank(_ kind: DataKind) -> TrashPolicy.Rank {
+            if redundant { return .redundant }
+            switch kind {
+            case .volume: return .volume
+            case .snapshot: return .snapshot
+            case .vm, .replica, .image, .kernel: return .rootDisk
+            }
+        }
     }
 
     static let recordName = "trash.json"
@@ -27,7 +38,16 @@ struct TrashEntry: Sendable {
     let record: Record?
     let size: ByteCount
 
-    var id: String { Self.idPrefix + path.dropFirst(parentFolder(path).count + 1) }
+    var id: String { Self.id(at: path) }
+
+    /// Nil if it has no description.
+    var item: TrashPolicy.Item? {
+        record.map {
+            TrashPolicy.Item(path: path, tenant: $0.note.tenant ?? "", rank: $0.rank(kind), at: $0.at, size: size)
+        }
+    }
+
+    static func id(at path: String) -> String { idPrefix + path.dropFirst(parentFolder(path).count + 1) }
 
     /// Nil if the directory is no entry, or is gone. Blocks.
     init?(at path: String) {

@@ -1,15 +1,21 @@
 internal import CoveyModel
 
-/// Decides what leaves the trash. It has no clock and does no I/O.
+/// Decides what enters and leaves the trash. It has no clock and does no I/O.
 struct TrashPolicy: Sendable {
+    /// When space is short, the lowest go first.
+    enum Rank: Comparable, Sendable { case redundant, rootDisk, snapshot, volume }
+
     struct Item: Hashable, Sendable {
         let path: String
         let tenant: String
+        let rank: Rank
         let at: Timestamp
         let size: ByteCount
     }
 
-    /// Bounds the work of every deletion, which looks for the layers that the entries use.
+    enum Cause: Sendable { case time, limit, count, space }
+
+    /// Of each rank. It bounds the work of every deletion, which looks for the layers that the entries use.
     static let mostEntriesPerTenant = 200
     /// The free space that the trash never takes from.
     static let leastFree = ByteCount.gibibytes(2)
@@ -19,30 +25,55 @@ struct TrashPolicy: Sendable {
     let limit: ByteCount
 
     /// - Parameter free: The free space on the disk; nil if it is not known.
-    func evictions(among items: [Item], free: ByteCount?, at now: Timestamp) -> [Item] {
-        var evicted: [Item] = []
+    func evictions(among items: [Item], free: ByteCount?, at now: Timestamp) -> [(item: Item, cause: Cause)] {
+        var evicted: [(item: Item, cause: Cause)] = []
         var kept: [Item] = []
-        var used: [String: (bytes: Int64, count: Int)] = [:]
-        for item in items.sorted(by: { ($0.at, $0.path) > ($1.at, $1.path) }) {
-            let before = used[item.tenant] ?? (0, 0)
-            if item.at.advanced(by: time) <= now || before.count >= Self.mostEntriesPerTenant
-                || before.bytes + item.size.bytes > limit.bytes
-            {
-                evicted.append(item)
+        var bytes: [String: Int64] = [:]
+        var counts: [String: [Rank: Int]] = [:]
+        for item in items.sorted(by: { ($0.rank, $0.at, $0.path) > ($1.rank, $1.at, $1.path) }) {
+            if item.at.advanced(by: time) <= now {
+                evicted.append((item, .time))
+            } else if bytes[item.tenant, default: 0] + item.size.bytes > limit.bytes {
+                evicted.append((item, .limit))
+            } else if counts[item.tenant]?[item.rank] == Self.mostEntriesPerTenant {
+                evicted.append((item, .count))
             } else {
-                used[item.tenant] = (before.bytes + item.size.bytes, before.count + 1)
+                bytes[item.tenant, default: 0] += item.size.bytes
+                counts[item.tenant, default: [:]][item.rank, default: 0] += 1
                 kept.append(item)
             }
         }
         guard let free else { return evicted }
         // The trash takes no more than it leaves, so that a copy of what it holds still fits.
-        var left = evicted.reduce(free.bytes) { $0 + $1.size.bytes }
+        var left = evicted.reduce(free.bytes) { $0 + $1.item.size.bytes }
         var total = kept.reduce(0) { $0 + $1.size.bytes }
-        while left < max(Self.leastFree.bytes, total), let oldest = kept.popLast() {
-            evicted.append(oldest)
-            left += oldest.size.bytes
-            total -= oldest.size.bytes
+        while left < max(Self.leastFree.bytes, total), let lowest = kept.popLast() {
+            evicted.append((lowest, .space))
+            left += lowest.size.bytes
+            total -= lowest.size.bytes
         }
         return evicted
+    }
+
+    /// Why `new` entries would not all stay, for people; nil if they would.
+    ///
+    /// - Parameter sparesVolumes: Whether they may not push out a volume either.
+    func obstacle(to new: [Item], beside items: [Item], sparesVolumes: Bool, free: ByteCount?, at now: Timestamp)
+        -> String?
+    {
+        let doomed = Set(evictions(among: items, free: free, at: now).map(\.item))
+        let first = evictions(among: items + new, free: free, at: now).first { item, _ in
+            new.contains(item) || sparesVolumes && item.rank == .volume && !doomed.contains(item)
+        }
+        return first.map { explain($0.cause) }
+    }
+
+    func explain(_ cause: Cause) -> String {
+        switch cause {
+        case .time: "its time is over"
+        case .limit: "the tenant's trash would exceed trash.limit (\(limit.rounded))"
+        case .count: "the tenant's trash has \(Self.mostEntriesPerTenant) entries of this kind"
+        case .space: "the node has too little free space"
+        }
     }
 }

@@ -75,6 +75,11 @@ final class VolumeController: Sendable {
             return try await settle(id, upTo: .max) { $0 == .resizeVolume ? (.succeeded, nil) : nil }
         }
         if volume.spec.deleting { return try await remove(volume) }
+        if let refusal = volume.spec.removal?.refusal {
+            try await settle(id, upTo: volume.metadata.generation) {
+                $0 == .deleteVolume ? (.failed, refusal.error) : nil
+            }
+        }
         switch volume.status.state {
         case .building where volume.isFailingOver:
             try await installReplica(of: volume)
@@ -251,13 +256,15 @@ final class VolumeController: Sendable {
 
     private func remove(_ volume: Volume) async throws {
         let id = volume.metadata.id
-        let isReplaced = volume.metadata.labels[RestoredLabel.replaced] != nil
-        let reason: DeletionGate.Reason = isReplaced ? .restoredOver : volume.spec.deleting ? .requested : .incomplete
-        try await node.gate.discard(.volume(id, nil), because: reason)
+        let note: String?
+        do { note = try await node.gate.remove(volume) } catch let refusal as TrashRefusal {
+            try await records.refuseRemoval(of: volume, because: refusal.error)
+            return loop.enqueue(id)
+        }
         try await discardUpload(of: volume)
         try node.faults.reach("volume.removed")
         try await records.remove(id)
-        try await settle(id, upTo: volume.metadata.generation) {
+        try await settle(id, upTo: volume.metadata.generation, note: note) {
             $0 == .deleteVolume ? (.succeeded, nil) : (.cancelled, nil)
         }
     }
@@ -270,7 +277,8 @@ final class VolumeController: Sendable {
 
     /// Ends the operations on a volume, up to a generation of what is wanted of it, that have a verdict.
     private func settle(
-        _ id: VolumeID, upTo generation: Int64, _ verdict: (OperationKind) -> (OperationState, CoveyError?)?
+        _ id: VolumeID, upTo generation: Int64, note: String? = nil,
+        _ verdict: (OperationKind) -> (OperationState, CoveyError?)?
     ) async throws {
         for operation in try await unfinished(on: id, upTo: generation) {
             guard let (final, error) = verdict(operation.spec.kind) else { continue }
@@ -278,6 +286,7 @@ final class VolumeController: Sendable {
                 try await operations.updateStatus(operation.metadata.id) { status in
                     status.state = final
                     status.error = error
+                    if operation.spec.kind == .deleteVolume { status.note = note }
                 }
             } catch let error as CoveyError where error.code == .conflict || error.code == .notFound {
                 // It is final already, or was pruned.

@@ -61,6 +61,7 @@ package struct Inventories: Sendable {
         for volume in volumes where volume.status.node == node {
             var item = Content(.volume, volume.metadata)
             item.isDeleting = volume.spec.deleting
+            item.isProtected = volume.spec.protected
             if let replica = volume.replica, volume.status.state == .ready, !item.isDeleting {
                 item.otherHolders = [replica.node]
                 item.replicatedAt = replica.outdated ? replica.takenAt : nil

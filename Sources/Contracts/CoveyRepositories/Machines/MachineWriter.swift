@@ -139,10 +139,11 @@ package struct MachineWriter: Sendable {
         try await fenced.speculate { try await TaskAttempts(core: $0).start(assignment, on: node) }
     }
 
-    /// Deletes a volume that was created for this VM or its forks, unless it is gone or a VM has it.
+    /// Deletes a volume that was created for this VM or its forks, unless it is gone or needed.
     package func discard(volume: VolumeID) async throws {
         do {
-            _ = try await Volumes(unfenced).requestRemoval(volume, node: node, requestID: "discard-\(volume)")
+            _ = try await Volumes(unfenced).requestRemoval(
+                volume, because: .finished, node: node, requestID: "discard-\(volume)")
         } catch let error as CoveyError where error.code == .conflict || error.code == .notFound { return }
     }
 

@@ -35,6 +35,21 @@ package struct Machines: ResourceRepository {
         ) { _, _ in }
     }
 
+    /// Creates the record of a stopped VM whose disk is on its node already, and was that of `original`.
+    package func recover(
+        _ metadata: Metadata<VirtualMachine>, spec: MachineSpec, from original: MachineID, on node: NodeID
+    ) async throws {
+        var machine = try make(Tenant(metadata.tenant), metadata.name, metadata.labels, spec, node, nil)
+        machine.metadata = metadata
+        machine.status.copiedFrom = original
+        machine.spec.hasTenantCA = try await core.commonFeatures.contains(.tenantCAs, core)
+        var isRetry = false
+        _ = try await create(machine, node, "recover-\(metadata.id)", .createMachine, "\(original)") { _, draft in
+            defer { isRetry = true }
+            try await Successors(core: core).reserveName(of: metadata, isRetry: isRetry, &draft)
+        }
+    }
+
     /// - Parameters:
     ///   - isSuccessor: Whether it is the stored ``Successor`` of its name, to which all others yield.
     ///   - also: Adds more to the transaction.

@@ -39,7 +39,7 @@ package struct NodeRemoval: Sendable {
             .conflict,
             "node \(node.metadata.name) still has \(held.prefix(Self.listed).joined(separator: ", "))\(more)",
             remedy: isLost
-                ? "remove the protection first: covey vm protect --off NAME"
+                ? "remove the protection first: covey vm protect --off NAME, or covey volume protect --off NAME"
                 : "move them with covey node drain, or delete them; if the host is off for good, add --force",
             resource: ResourceReference("node", node.metadata.name))
     }

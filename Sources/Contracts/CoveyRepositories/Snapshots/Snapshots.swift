@@ -172,12 +172,15 @@ package struct Snapshots: ResourceRepository {
     }
 
     /// Marks a snapshot as to be deleted, with its operation, in one transaction; `node` stands in where no record says
-    /// where it lies. Errors: ``ErrorCode/conflict`` while it is being taken.
+    /// where it lies. Errors: ``ErrorCode/conflict`` while it is being taken or is needed.
     ///
     /// - Parameter isExpired: See ``SnapshotSpec/expired``.
     package func requestRemoval(
-        _ id: SnapshotID, node: NodeID, requestID: String, isExpired: Bool = false
+        _ id: SnapshotID, node: NodeID, requestID: String, disposal: Disposal = .keep, isExpired: Bool = false
     ) async throws -> (snapshot: Snapshot, operation: Operation) {
+        if let snapshot = try await ifFound({ try await get(id) }), !snapshot.spec.deleting {
+            try await checkUnused(snapshot)
+        }
         let kind = OperationKind.deleteSnapshot
         let made = try await table.requestChange(
             kind, on: id, node: { $0.node ?? node }, requestID: requestID,
@@ -190,9 +193,20 @@ package struct Snapshots: ResourceRepository {
                     resource: ResourceReference("snapshot", loaded.record.name))
             }
             if !loaded.record.spec.deleting { loaded.record.spec.expired = isExpired }
+            let pending = loaded.record.spec.deleting ? loaded.record.spec.removal : nil
+            loaded.record.spec.removal = Removal(disposal, after: pending)
             loaded.record.spec.deleting = true
         }
         return (made.resource, made.operation)
+    }
+
+    /// Takes back the removal that `snapshot` shows, unless it has been requested again since.
+    package func refuseRemoval(of snapshot: Snapshot, because error: CoveyError) async throws {
+        try await table.rewriteSpec(snapshot.metadata.id) { loaded in
+            guard loaded.record.generation == snapshot.metadata.generation else { return }
+            loaded.record.spec.deleting = false
+            loaded.record.spec.removal = (snapshot.spec.removal ?? Removal(.keep)).refused(error, at: core.now())
+        }
     }
 
     /// Errors: ``ErrorCode/conflict`` if a pool or an unfinished task needs a snapshot or one of its replicas.

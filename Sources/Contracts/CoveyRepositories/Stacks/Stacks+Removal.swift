@@ -13,41 +13,50 @@ package struct StackBelongings: Sendable {
     package var isEmpty: Bool { machines.isEmpty && services.isEmpty && volumes.isEmpty && networks.isEmpty }
 }
 
+/// How far the removal of a stack is.
+package enum StackRemovalProgress: Sendable {
+    /// The stack and its record are gone.
+    case done
+    case underWay
+    /// The trash cannot keep a volume.
+    case waiting
+}
+
 /// The removal of a stack is stored in its record, and the leader carries it out.
 extension Stacks {
-    /// - Parameter labeledOnly: Omits what belongs to the stack only by its name, or by a name in the stack's file.
-    package func belongings(of name: String, in tenant: Tenant, labeledOnly: Bool = false) async throws
-        -> StackBelongings
-    {
-        let declaration = try await record(tenant, name)?.spec.declaration ?? StackDeclaration()
-        func belongs<Subject>(_ metadata: Metadata<Subject>, isDeclared: Bool) -> Bool {
-            metadata.labels.stackName.map { $0 == name } ?? (isDeclared && !labeledOnly)
-        }
+    /// How long a volume that the trash has refused is left alone.
+    package static let removalRetry = Duration.seconds(60)
+
+    /// What a stack has created. What its file only names, and what its VMs only mount, is not among it.
+    package func belongings(of name: String, in tenant: Tenant) async throws -> StackBelongings {
         var found = StackBelongings()
         found.machines = try await Machines(core).list(tenant).items.filter {
-            $0.spec.service == nil && belongs($0.metadata, isDeclared: declaration.workloads[$0.metadata.name] != nil)
+            $0.spec.service == nil && $0.metadata.labels.stackName == name
         }
-        found.services = try await Services(core: core).list(tenant).items.filter {
-            belongs($0.metadata, isDeclared: declaration.workloads[$0.metadata.name] != nil || $0.metadata.name == name)
+        let services = try await Services(core: core).list(tenant).items
+        found.services = services.filter { $0.metadata.labels.stackName == name }
+        // A service that is part of no stack counts as one.
+        if found.isEmpty, try await record(tenant, name)?.spec.fork == nil {
+            found.services = services.filter { $0.metadata.name == name && $0.metadata.labels.stackName == nil }
         }
         let anonymous = found.machines.flatMap(\.spec.declaredVolumes).filter(\.anonymous).map(\.volume)
-        let declared = Set(declaration.volumes + found.services.flatMap(\.status.volumes))
-        found.volumes = try await Volumes(core).list(tenant).items.filter {
-            belongs($0.metadata, isDeclared: declared.contains($0.metadata.name))
-                || $0.metadata.labels.stackName == nil && anonymous.contains($0.metadata.name)
+        let created = Set(anonymous + found.services.flatMap(\.createdVolumes))
+        found.volumes = try await Volumes(core).list(tenant).items.filter { volume in
+            volume.metadata.labels.stackName.map { $0 == name } ?? created.contains(volume.metadata.name)
         }
-        found.networks = try await Networks(core).list(tenant).items.filter { belongs($0.metadata, isDeclared: false) }
+        found.networks = try await Networks(core).list(tenant).items.filter { $0.metadata.labels.stackName == name }
         return found
     }
 
     /// Requests the removal of a stack's record, of `belongings`, and of all that an unfinished fork has created.
     /// Returns false, and changes nothing, if the record no longer satisfies `condition`.
     ///
-    /// - Throws: ``ErrorCode/conflict`` if a VM is protected.
+    /// - Throws: ``ErrorCode/conflict`` if a VM or a volume is protected.
     @discardableResult
     package func requestRemoval(
         of name: String, in tenant: Tenant, with belongings: StackBelongings = StackBelongings(),
-        because reason: DeletionReason, if condition: (StackRecord) -> Bool = { _ in true }
+        because reason: DeletionReason, disposal: Disposal = .keep,
+        if condition: (StackRecord) -> Bool = { _ in true }
     ) async throws -> Bool {
         if let kept = belongings.machines.first(where: \.spec.isProtected)?.metadata.name {
             throw CoveyError(
@@ -55,6 +64,7 @@ extension Stacks {
                 remedy: "remove the protection first: covey vm protect --off \(kept)",
                 resource: ResourceReference("vm", kept))
         }
+        for volume in belongings.volumes { try volume.spec.checkUnprotected(volume.metadata.name) }
         guard try await record(tenant, name).map(condition) ?? (reason == .requested) else { return false }
         var isRequested = false
         try await change(tenant, name) { record in
@@ -65,36 +75,48 @@ extension Stacks {
             removal.services.formUnion(belongings.services.map(\.metadata.id))
             removal.volumes.formUnion(belongings.volumes.map(\.metadata.id))
             removal.networks.formUnion(belongings.networks.map(\.metadata.id))
+            removal.disposal = max(disposal, removal.disposal ?? .keep)
+            removal.requestedAt = core.now()
+            removal.obstacle = nil
             record.spec.removal = removal
         }
         return isRequested
     }
 
-    /// Takes the next step of a removal. Returns whether the stack and its record are gone.
+    /// Takes the next step of a removal.
     ///
     /// - Parameter local: The caller's node, which is present even if the store has no heartbeats.
-    package func advanceRemoval(of record: StackRecord, from local: NodeID) async throws -> Bool {
-        guard let removal = record.spec.removal else { return false }
+    package func advanceRemoval(of record: StackRecord, from local: NodeID) async throws -> StackRemovalProgress {
+        guard let removal = record.spec.removal else { return .underWay }
         let tenant = try Tenant(record.metadata.tenant)
         let isUnfinished = record.spec.fork?.deadline != nil
         let isCopying = isUnfinished ? try await cancelShares(of: record, from: local) : false
         let belongings = try await remains(of: record, removal)
         let isGone = try await removeWorkloads(belongings, removal, kills: isUnfinished)
-        guard isGone, !isCopying else { return false }
+        guard isGone, !isCopying else { return .underWay }
         // A volume that is anonymous or a replica's no longer belongs to the stack once its VM is gone.
         let volumes = removal.volumes.union(belongings.volumes.map(\.metadata.id))
-        guard try await removeVolumes(volumes, from: local) else { return false }
+        let (isRemoving, obstacle) = try await removeVolumes(volumes, of: record, removal, from: local)
+        if obstacle != removal.obstacle {
+            try await table.rewriteSpec(record.metadata.id) { loaded in
+                if loaded.record.spec.removal == removal { loaded.record.spec.removal?.obstacle = obstacle }
+            }
+            return .underWay
+        }
+        if isRemoving { return .underWay }
+        if obstacle != nil { return .waiting }
         for network in belongings.networks {
             _ = try await unlessInUse {
                 try await Networks(core).remove(
                     tenant, network.metadata.name, requestID: "remove-\(network.metadata.id)")
             }
         }
-        return try await unlessInUse {
+        let isRemoved = try await unlessInUse {
             try await table.remove(record.metadata.id) { loaded, _ in
                 if loaded.record.spec.removal != removal { throw CoveyError(.conflict, "more is to be removed") }
             }
         }
+        return isRemoved ? .done : .underWay
     }
 
     /// What a removal has yet to remove. An unfinished fork may still create records after the request.
@@ -128,15 +150,16 @@ extension Stacks {
     private func removeWorkloads(_ belongings: StackBelongings, _ removal: StackRemoval, kills: Bool) async throws
         -> Bool
     {
-        let reason = DeletionReason(rawValue: removal.reason) ?? .requested
+        let reason = DeletionReason(stored: removal.reason)
         let machines = belongings.machines.filter { !$0.spec.isProtected || reason == .failedCreation }
         for machine in machines where !machine.spec.deleting {
             _ = try await unlessInUse {
                 _ = try await Machines(core).updateSpec(machine.metadata.id, kind: .deleteMachine) { spec in
                     guard spec.markDeleted(because: reason) else { return }
                     spec.wanted = .stopped
-                    // Only data that stays needs a clean stop.
-                    let keepsData = !removal.volumes.isSuperset(of: spec.volumeIDs)
+                    // Only data that stays, in its place or in the trash, needs a clean stop.
+                    let purged = removal.disposal == .purge ? removal.volumes : []
+                    let keepsData = !purged.isSuperset(of: spec.volumeIDs) || machine.leavesTrash(because: reason)
                     if kills || !keepsData { spec.stopMode = max(spec.stopMode, .kill) }
                 }
             }
@@ -151,20 +174,30 @@ extension Stacks {
         return machines.isEmpty && belongings.services.isEmpty
     }
 
-    /// Returns whether they are gone. One that another VM uses stays.
-    private func removeVolumes(_ ids: Set<VolumeID>, from local: NodeID) async throws -> Bool {
-        var isGone = true
+    /// Returns whether a node is still removing one, and why another has to wait. One that is needed elsewhere stays.
+    private func removeVolumes(
+        _ ids: Set<VolumeID>, of record: StackRecord, _ removal: StackRemoval, from local: NodeID
+    ) async throws -> (isRemoving: Bool, obstacle: String?) {
+        let reason = DeletionReason(stored: removal.reason)
+        var isRemoving = false
+        var obstacle: String?
         for id in ids.sorted() {
             guard let volume = try await ifFound({ try await Volumes(core).get(id) }) else { continue }
             if volume.spec.deleting {
-                isGone = false
+                isRemoving = true
+            } else if let refusal = volume.spec.removal?.refusal, refusal.at >= removal.requestedAt ?? refusal.at,
+                core.now() < refusal.at.advanced(by: Self.removalRetry), removal.disposal != .purge
+            {
+                obstacle = obstacle ?? refusal.error.message
             } else if try await unlessInUse({
-                _ = try await Volumes(core).requestRemoval(id, node: local, requestID: "remove-\(id)")
+                _ = try await Volumes(core).requestRemoval(
+                    id, because: reason, disposal: reason == .failedCreation ? .purge : removal.disposal ?? .keep,
+                    by: record.metadata.name, node: local, requestID: "remove-\(id)-\(volume.metadata.generation)")
             }) {
-                isGone = false
+                isRemoving = true
             }
         }
-        return isGone
+        return (isRemoving, obstacle)
     }
 
     /// Returns false if `body` meets a conflict, or finds nothing.
@@ -173,5 +206,16 @@ extension Stacks {
             return false
         }
         return true
+    }
+}
+
+extension ReplicatedService {
+    /// The volumes that were created for its replicas, also for those that it no longer has.
+    fileprivate var createdVolumes: [String] {
+        let prefixes = spec.templates.flatMap(\.volumes).filter { $0.volumeID == nil }
+            .map { "\(metadata.name)-\($0.volume)-" }
+        return status.volumes.filter { name in
+            prefixes.contains { name.hasPrefix($0) && Int(name.dropFirst($0.count)) != nil }
+        }
     }
 }

@@ -95,29 +95,34 @@ package struct Tenants: Sendable {
         }
     }
 
-    /// Idempotent. Errors: ``ErrorCode/conflict`` while it has resources.
-    package func remove(_ tenant: Tenant) async throws {
+    /// Errors: ``ErrorCode/conflict`` for the default tenant, and for one that has resources.
+    package func checkRemovable(_ tenant: Tenant) async throws {
         let reference = ResourceReference("tenant", "\(tenant)")
         guard tenant != .standard else {
             throw CoveyError(
                 .conflict, "tenant \(tenant) cannot be removed", remedy: "delete its resources instead",
                 resource: reference, retryable: false)
         }
+        var held: [String] = []
+        for kind in Self.kinds {
+            let count = try await core.store.list(KeySpace.names(kind, "\(tenant)")).entries.count
+            if count > 0 { held.append("\(count) \(kind.rawValue)\(count == 1 ? "" : "s")") }
+        }
+        if try await !core.store.list(KeySpace.access("\(tenant)")).entries.isEmpty {
+            held.append("tokens, roles or grants")
+        }
+        guard held.isEmpty else {
+            throw CoveyError(
+                .conflict, "tenant \(tenant) still has \(held.joined(separator: ", "))",
+                remedy: "list and delete them with --tenant \(tenant)", resource: reference, retryable: false)
+        }
+    }
+
+    /// Idempotent. Errors: ``ErrorCode/conflict`` while it has resources.
+    package func remove(_ tenant: Tenant) async throws {
         let prefixes = Self.kinds.map { KeySpace.names($0, "\(tenant)") } + [KeySpace.access("\(tenant)")]
         try await core.settle("removing tenant \(tenant)") { () async throws -> Void? in
-            var held: [String] = []
-            for (kind, prefix) in zip(Self.kinds, prefixes) {
-                let count = try await core.store.list(prefix).entries.count
-                if count > 0 { held.append("\(count) \(kind.rawValue)\(count == 1 ? "" : "s")") }
-            }
-            if try await !core.store.list(KeySpace.access("\(tenant)")).entries.isEmpty {
-                held.append("tokens, roles or grants")
-            }
-            guard held.isEmpty else {
-                throw CoveyError(
-                    .conflict, "tenant \(tenant) still has \(held.joined(separator: ", "))",
-                    remedy: "list and delete them with --tenant \(tenant)", resource: reference, retryable: false)
-            }
+            try await checkRemovable(tenant)
             let stacks = Stacks(core: core)
             for record in try await stacks.list(tenant).items { try await stacks.table.remove(record.metadata.id) }
             let name = "\(tenant)"

@@ -24,13 +24,13 @@ extension Volumes {
                 if let holder = entry.flatMap({ VolumeID($0.text) }), holder != id {
                     var old = try await table.load(holder)
                     try old.resource.checkUnattached(but: replica)
+                    try old.record.spec.checkUnprotected(name)
                     var status = new.status
-                    status.backups = old.status.backups.map { VolumeBackups(schedule: $0.schedule) }
-                    status.replication = old.status.replication
-                    status.replication?.replica = nil
+                    status.inheritProtection(of: old.status)
                     try await table.replace(new, status: status, &draft)
                     new.record.labels = old.record.labels
-                    old.record.labels = [RestoredLabel.replaced: name]
+                    old.record.labels = old.record.labels.withoutOwners
+                    old.record.labels[RestoredLabel.replaced] = name
                     try rename(&old, to: spare, &draft)
                     draft.put(KeySpace.name(.volume, tenant, spare), Array("\(holder)".utf8))
                     replaced.append(old.resource)

@@ -65,44 +65,9 @@ package struct Volumes: ResourceRepository {
         }
     }
 
-    private func checkUndeclared(_ id: VolumeID) async throws {
-        guard let user = try await claimants(of: id).first?.metadata.name else { return }
-        let volume = try await table.load(id).record
-        throw CoveyError(
-            .conflict, "volume \(volume.name) is used by vm \(user)",
-            remedy: "remove it there first: covey vm set \(user) --no-volume \(volume.name)",
-            resource: ResourceReference("volume", volume.name))
-    }
-
-    /// Marks a volume as to be deleted, with its operation, in one transaction.
-    /// Errors: ``ErrorCode/conflict`` while a machine has it.
-    package func requestRemoval(
-        _ id: VolumeID, node: NodeID, requestID: String
-    ) async throws -> (volume: Volume, operation: Operation) {
-        try await checkUndeclared(id)
-        return try await request(.deleteVolume, on: id, node: node, requestID: requestID) { name, spec in
-            if let user = spec.attachments.first {
-                throw CoveyError(
-                    .conflict, "volume \(name) is attached to vm \(user.name)",
-                    remedy: "detach it first: covey volume detach \(name) \(user.name)",
-                    resource: ResourceReference("volume", name))
-            }
-            spec.deleting = true
-        }
-    }
-
     /// Puts the wanted size back to what the node has, after it could not grow; idempotent.
     package func settleSize(_ id: VolumeID) async throws {
-        try await core.settle("changing volume \(id)") { () async throws -> Void? in
-            var loaded = try await table.load(id)
-            guard let size = loaded.status.size, loaded.record.spec.size != size else { return () }
-            loaded.record.spec.size = size
-            loaded.record.generation += 1
-            var draft = Draft()
-            draft.replace(
-                loaded.specEntry, try Volume.specFormat.encode(loaded.record, over: loaded.specEntry.value))
-            return try await core.store.transact(draft.transaction).succeeded ? () : nil
-        }
+        try await table.rewriteSpec(id) { if let size = $0.status.size { $0.record.spec.size = size } }
     }
 
     /// Removes all keys of a volume in one transaction; idempotent.
@@ -114,7 +79,7 @@ package struct Volumes: ResourceRepository {
             .conflict, "volume \(name) is being deleted", resource: ResourceReference("volume", name))
     }
 
-    private func request(
+    func request(
         _ kind: OperationKind, on id: VolumeID, node: NodeID, requestID: String, parameters: String = "",
         change: (String, inout VolumeSpec) throws -> Void
     ) async throws -> (volume: Volume, operation: Operation) {

@@ -49,7 +49,8 @@ struct TemplateLibrary: Sendable {
             let isTagged = records.contains { $0.name != nil }
             if !isTagged, template.settings.hasSnapshot {
                 try await unlessInUse {
-                    _ = try await client.operations.complete(client.snapshots.delete(template.snapshot))
+                    _ = try await client.operations.complete(
+                        client.snapshots.delete(template.snapshot, .keepIfPossible))
                 }
             }
             // The oldest is the one that builds import and find again.

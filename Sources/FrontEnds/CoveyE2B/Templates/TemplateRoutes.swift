@@ -38,7 +38,9 @@ struct TemplateRoutes {
             let doomed = try name.tagged(call.body.texts("tags"))
             try await library.remove(tags(of: name.name).filter { $0.name.map(doomed.contains) == true })
         case "DELETE /templates/*":
-            let deleted = try await ifFound { try await client.operations.complete(client.snapshots.delete(path[1])) }
+            let deleted = try await ifFound {
+                try await client.operations.complete(client.snapshots.delete(path[1], .keepIfPossible))
+            }
             if deleted == nil { try await library.remove(tags(of: path[1])) }
         case let route:
             throw CoveyError.refusing(

@@ -17,7 +17,7 @@ struct TemplateStart: Sendable {
             if found.status.state == .ready, !found.spec.deleting {
                 return log.note("CACHED snapshot \(template.snapshot)")
             }
-            try await client.operations.complete(client.snapshots.delete(template.snapshot))
+            try await client.operations.complete(client.snapshots.delete(template.snapshot, .purge))
         }
         var request = template.request
         request.image = "\(template.image.metadata.id)"

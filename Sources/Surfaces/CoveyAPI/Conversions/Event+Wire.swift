@@ -78,6 +78,7 @@ extension EventReason: WireEnumeration {
         case .migrated: .migrated
         case .failover: .failover
         case .taskFailed: .taskFailed
+        case .trashEvicted: .trashEvicted
         }
     }
 }

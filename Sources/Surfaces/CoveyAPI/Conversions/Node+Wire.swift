@@ -113,6 +113,8 @@ extension Covey_V1_Leak {
         if let value = model.size { sizeBytes = value.bytes }
         if let value = model.expiresAt { expiresAt = Google_Protobuf_Timestamp(value) }
         if let value = model.node { node = value }
+        if let value = model.stack { stack = value }
+        redundant = model.redundant
     }
 }
 
@@ -126,6 +128,8 @@ extension Leak {
         if message.hasExpiresAt { expiresAt = try? Timestamp(message.expiresAt) }
         if message.hasNode { node = message.node }
         if message.hasSizeBytes { size = ByteCount(message.sizeBytes) }
+        if message.hasStack { stack = message.stack }
+        redundant = message.redundant
     }
 }
 

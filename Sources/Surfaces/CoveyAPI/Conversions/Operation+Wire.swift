@@ -41,6 +41,7 @@ extension Covey_V1_Operation {
         if let error = model.status.error { status.error = Covey_V1_Error(error) }
         if let instant = model.status.finishedAt { status.finishedAt = Google_Protobuf_Timestamp(instant) }
         if let text = model.status.obstacle { status.obstacle = text }
+        if let text = model.status.note { status.note = text }
     }
 }
 
@@ -59,6 +60,7 @@ extension Operation {
         if message.status.hasError { status.error = try CoveyError(message.status.error) }
         if message.status.hasFinishedAt { status.finishedAt = try Timestamp(message.status.finishedAt) }
         if message.status.hasObstacle { status.obstacle = message.status.obstacle }
+        if message.status.hasNote { status.note = message.status.note }
         self.init(metadata: try Metadata(message.metadata), spec: spec, status: status)
     }
 }

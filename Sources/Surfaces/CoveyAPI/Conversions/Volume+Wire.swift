@@ -12,6 +12,7 @@ extension Covey_V1_Volume {
         if let upload = model.spec.upload { spec.upload = upload }
         spec.attachments = model.spec.attachments.map { Covey_V1_VolumeAttachment($0) }
         spec.deleting = model.spec.deleting
+        spec.protected = model.spec.protected
         status.state = model.status.state.wire
         if let node = model.status.node { status.node = node.description }
         if let size = model.status.size { status.sizeBytes = size.bytes }
@@ -35,6 +36,7 @@ extension Volume {
             try VolumeAttachment(attachment)
         }
         spec.deleting = message.spec.deleting
+        spec.protected = message.spec.protected
         var status = VolumeStatus(state: try ArtifactState(wire: message.status.state, "status.state"))
         if message.status.hasNode { status.node = try NodeID(wire: message.status.node, "status.node") }
         if message.status.hasSizeBytes { status.size = ByteCount(message.status.sizeBytes) }

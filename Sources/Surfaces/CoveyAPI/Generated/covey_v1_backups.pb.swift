@@ -622,6 +622,9 @@ package nonisolated struct Covey_V1_RestoreVolumesRequest: Sendable {
   /// The replica's number. Default: that of the VM in the backup, or else 1.
   package var slot: Int64 = 0
 
+  /// Replaces volumes also if the trash cannot keep them.
+  package var discard: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1826,7 +1829,7 @@ nonisolated extension Covey_V1_RestoreStackRequest: SwiftProtobuf.Message, Swift
 
 nonisolated extension Covey_V1_RestoreVolumesRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RestoreVolumesRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0\u{1}store\0\u{1}node\0\u{1}replace\0\u{1}service\0\u{1}slot\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0\u{1}store\0\u{1}node\0\u{1}replace\0\u{1}service\0\u{1}slot\0\u{1}discard\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1841,6 +1844,7 @@ nonisolated extension Covey_V1_RestoreVolumesRequest: SwiftProtobuf.Message, Swi
       case 5: try { try decoder.decodeSingularBoolField(value: &self.replace) }()
       case 6: try { try decoder.decodeSingularStringField(value: &self.service) }()
       case 7: try { try decoder.decodeSingularInt64Field(value: &self.slot) }()
+      case 8: try { try decoder.decodeSingularBoolField(value: &self.discard) }()
       default: break
       }
     }
@@ -1868,6 +1872,9 @@ nonisolated extension Covey_V1_RestoreVolumesRequest: SwiftProtobuf.Message, Swi
     if self.slot != 0 {
       try visitor.visitSingularInt64Field(value: self.slot, fieldNumber: 7)
     }
+    if self.discard != false {
+      try visitor.visitSingularBoolField(value: self.discard, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1879,6 +1886,7 @@ nonisolated extension Covey_V1_RestoreVolumesRequest: SwiftProtobuf.Message, Swi
     if lhs.replace != rhs.replace {return false}
     if lhs.service != rhs.service {return false}
     if lhs.slot != rhs.slot {return false}
+    if lhs.discard != rhs.discard {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -115,7 +115,8 @@ package nonisolated struct Covey_V1_RemoveNodeRequest: Sendable {
   /// The node's name or ID.
   package var name: String = String()
 
-  /// Confirms that the host is off. Its HA VMs fail over at once; its other VMs, volumes and snapshots are deleted.
+  /// Confirms that the host is off. Its HA VMs fail over at once; its other VMs, volumes and snapshots are deleted. For a
+  /// running node without such data, it confirms the loss of what its trash holds.
   package var force: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -51,6 +51,7 @@ package nonisolated enum Covey_V1_EventReason: SwiftProtobuf.Enum, Swift.CaseIte
   case migrated // = 401
   case failover // = 402
   case taskFailed // = 403
+  case trashEvicted // = 404
   case UNRECOGNIZED(Int)
 
   package init() {
@@ -86,6 +87,7 @@ package nonisolated enum Covey_V1_EventReason: SwiftProtobuf.Enum, Swift.CaseIte
     case 401: self = .migrated
     case 402: self = .failover
     case 403: self = .taskFailed
+    case 404: self = .trashEvicted
     default: self = .UNRECOGNIZED(rawValue)
     }
   }
@@ -119,6 +121,7 @@ package nonisolated enum Covey_V1_EventReason: SwiftProtobuf.Enum, Swift.CaseIte
     case .migrated: return 401
     case .failover: return 402
     case .taskFailed: return 403
+    case .trashEvicted: return 404
     case .UNRECOGNIZED(let i): return i
     }
   }
@@ -152,6 +155,7 @@ package nonisolated enum Covey_V1_EventReason: SwiftProtobuf.Enum, Swift.CaseIte
     .migrated,
     .failover,
     .taskFailed,
+    .trashEvicted,
   ]
 
 }
@@ -322,7 +326,7 @@ package nonisolated struct Covey_V1_WatchEventsRequest: Sendable {
 fileprivate nonisolated let _protobuf_package = "covey.v1"
 
 nonisolated extension Covey_V1_EventReason: SwiftProtobuf._ProtoNameProviding {
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0EVENT_REASON_UNSPECIFIED\0\u{1}EVENT_REASON_CREATED\0\u{1}EVENT_REASON_SCHEDULED\0\u{1}EVENT_REASON_STARTED\0\u{1}EVENT_REASON_READY\0\u{1}EVENT_REASON_STOPPED\0\u{1}EVENT_REASON_CRASHED\0\u{1}EVENT_REASON_RESTARTING\0\u{1}EVENT_REASON_START_FAILED\0\u{1}EVENT_REASON_DELETED\0\u{1}EVENT_REASON_IMAGE_READY\0\u{1}EVENT_REASON_IMAGE_FAILED\0\u{1}EVENT_REASON_VOLUME_ATTACHED\0\u{1}EVENT_REASON_VOLUME_DETACHED\0\u{1}EVENT_REASON_CONDITION_CHANGED\0\u{1}EVENT_REASON_OPERATION_FAILED\0\u{1}EVENT_REASON_EGRESS_DENIED\0\u{2}h\u{1}EVENT_REASON_PAUSED\0\u{1}EVENT_REASON_RESUMED\0\u{1}EVENT_REASON_HEALTHY\0\u{1}EVENT_REASON_UNHEALTHY\0\u{1}EVENT_REASON_EXPIRING\0\u{1}EVENT_REASON_IDLE\0\u{2}S\u{4}EVENT_REASON_JOIN_REFUSED\0\u{1}EVENT_REASON_MIGRATED\0\u{1}EVENT_REASON_FAILOVER\0\u{1}EVENT_REASON_TASK_FAILED\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0EVENT_REASON_UNSPECIFIED\0\u{1}EVENT_REASON_CREATED\0\u{1}EVENT_REASON_SCHEDULED\0\u{1}EVENT_REASON_STARTED\0\u{1}EVENT_REASON_READY\0\u{1}EVENT_REASON_STOPPED\0\u{1}EVENT_REASON_CRASHED\0\u{1}EVENT_REASON_RESTARTING\0\u{1}EVENT_REASON_START_FAILED\0\u{1}EVENT_REASON_DELETED\0\u{1}EVENT_REASON_IMAGE_READY\0\u{1}EVENT_REASON_IMAGE_FAILED\0\u{1}EVENT_REASON_VOLUME_ATTACHED\0\u{1}EVENT_REASON_VOLUME_DETACHED\0\u{1}EVENT_REASON_CONDITION_CHANGED\0\u{1}EVENT_REASON_OPERATION_FAILED\0\u{1}EVENT_REASON_EGRESS_DENIED\0\u{2}h\u{1}EVENT_REASON_PAUSED\0\u{1}EVENT_REASON_RESUMED\0\u{1}EVENT_REASON_HEALTHY\0\u{1}EVENT_REASON_UNHEALTHY\0\u{1}EVENT_REASON_EXPIRING\0\u{1}EVENT_REASON_IDLE\0\u{2}S\u{4}EVENT_REASON_JOIN_REFUSED\0\u{1}EVENT_REASON_MIGRATED\0\u{1}EVENT_REASON_FAILOVER\0\u{1}EVENT_REASON_TASK_FAILED\0\u{1}EVENT_REASON_TRASH_EVICTED\0")
 }
 
 nonisolated extension Covey_V1_Event: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {

@@ -690,7 +690,7 @@ package nonisolated struct Covey_V1_Leak: Sendable {
   /// Clears the value of `expiresAt`. Subsequent reads from it will return its default value.
   package mutating func clearExpiresAt() {self._expiresAt = nil}
 
-  /// The name of the node that has it. Only ListTrash sets it.
+  /// The name of the node that has it. Only a list of the trash sets it.
   package var node: String {
     get {_node ?? String()}
     set {_node = newValue}
@@ -699,6 +699,19 @@ package nonisolated struct Covey_V1_Leak: Sendable {
   package var hasNode: Bool {self._node != nil}
   /// Clears the value of `node`. Subsequent reads from it will return its default value.
   package mutating func clearNode() {self._node = nil}
+
+  /// The stack or Compose project that the resource belonged to.
+  package var stack: String {
+    get {_stack ?? String()}
+    set {_stack = newValue}
+  }
+  /// Returns true if `stack` has been explicitly set.
+  package var hasStack: Bool {self._stack != nil}
+  /// Clears the value of `stack`. Subsequent reads from it will return its default value.
+  package mutating func clearStack() {self._stack = nil}
+
+  /// Whether it is a copy that a migration or a replication left behind, or the root disk of a service's replica.
+  package var redundant: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -710,6 +723,7 @@ package nonisolated struct Covey_V1_Leak: Sendable {
   fileprivate var _sizeBytes: Int64? = nil
   fileprivate var _expiresAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
   fileprivate var _node: String? = nil
+  fileprivate var _stack: String? = nil
 }
 
 package nonisolated struct Covey_V1_LeaksResponse: Sendable {
@@ -1671,7 +1685,7 @@ nonisolated extension Covey_V1_ListTrashRequest: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Covey_V1_Leak: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Leak"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}kind\0\u{1}name\0\u{1}reason\0\u{1}resource\0\u{1}tenant\0\u{3}modified_at\0\u{3}size_bytes\0\u{3}expires_at\0\u{1}node\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}kind\0\u{1}name\0\u{1}reason\0\u{1}resource\0\u{1}tenant\0\u{3}modified_at\0\u{3}size_bytes\0\u{3}expires_at\0\u{1}node\0\u{1}stack\0\u{1}redundant\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1689,6 +1703,8 @@ nonisolated extension Covey_V1_Leak: SwiftProtobuf.Message, SwiftProtobuf._Messa
       case 8: try { try decoder.decodeSingularInt64Field(value: &self._sizeBytes) }()
       case 9: try { try decoder.decodeSingularMessageField(value: &self._expiresAt) }()
       case 10: try { try decoder.decodeSingularStringField(value: &self._node) }()
+      case 11: try { try decoder.decodeSingularStringField(value: &self._stack) }()
+      case 12: try { try decoder.decodeSingularBoolField(value: &self.redundant) }()
       default: break
       }
     }
@@ -1729,6 +1745,12 @@ nonisolated extension Covey_V1_Leak: SwiftProtobuf.Message, SwiftProtobuf._Messa
     try { if let v = self._node {
       try visitor.visitSingularStringField(value: v, fieldNumber: 10)
     } }()
+    try { if let v = self._stack {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 11)
+    } }()
+    if self.redundant != false {
+      try visitor.visitSingularBoolField(value: self.redundant, fieldNumber: 12)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1743,6 +1765,8 @@ nonisolated extension Covey_V1_Leak: SwiftProtobuf.Message, SwiftProtobuf._Messa
     if lhs._sizeBytes != rhs._sizeBytes {return false}
     if lhs._expiresAt != rhs._expiresAt {return false}
     if lhs._node != rhs._node {return false}
+    if lhs._stack != rhs._stack {return false}
+    if lhs.redundant != rhs.redundant {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -438,6 +438,16 @@ package nonisolated struct Covey_V1_OperationStatus: Sendable {
   /// Clears the value of `obstacle`. Subsequent reads from it will return its default value.
   package mutating func clearObstacle() {self._obstacle = nil}
 
+  /// For a deletion: what has become of the data, such as its entry in the trash.
+  package var note: String {
+    get {_note ?? String()}
+    set {_note = newValue}
+  }
+  /// Returns true if `note` has been explicitly set.
+  package var hasNote: Bool {self._note != nil}
+  /// Clears the value of `note`. Subsequent reads from it will return its default value.
+  package mutating func clearNote() {self._note = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -445,6 +455,7 @@ package nonisolated struct Covey_V1_OperationStatus: Sendable {
   fileprivate var _error: Covey_V1_Error? = nil
   fileprivate var _finishedAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
   fileprivate var _obstacle: String? = nil
+  fileprivate var _note: String? = nil
 }
 
 package nonisolated struct Covey_V1_GetOperationRequest: Sendable {
@@ -789,7 +800,7 @@ nonisolated extension Covey_V1_OperationStage: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Covey_V1_OperationStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".OperationStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}stages\0\u{1}error\0\u{3}finished_at\0\u{1}obstacle\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}stages\0\u{1}error\0\u{3}finished_at\0\u{1}obstacle\0\u{1}note\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -802,6 +813,7 @@ nonisolated extension Covey_V1_OperationStatus: SwiftProtobuf.Message, SwiftProt
       case 3: try { try decoder.decodeSingularMessageField(value: &self._error) }()
       case 4: try { try decoder.decodeSingularMessageField(value: &self._finishedAt) }()
       case 5: try { try decoder.decodeSingularStringField(value: &self._obstacle) }()
+      case 6: try { try decoder.decodeSingularStringField(value: &self._note) }()
       default: break
       }
     }
@@ -827,6 +839,9 @@ nonisolated extension Covey_V1_OperationStatus: SwiftProtobuf.Message, SwiftProt
     try { if let v = self._obstacle {
       try visitor.visitSingularStringField(value: v, fieldNumber: 5)
     } }()
+    try { if let v = self._note {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 6)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -836,6 +851,7 @@ nonisolated extension Covey_V1_OperationStatus: SwiftProtobuf.Message, SwiftProt
     if lhs._error != rhs._error {return false}
     if lhs._finishedAt != rhs._finishedAt {return false}
     if lhs._obstacle != rhs._obstacle {return false}
+    if lhs._note != rhs._note {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -368,6 +368,12 @@ package nonisolated struct Covey_V1_DeleteSnapshotRequest: Sendable {
 
   package var name: String = String()
 
+  /// Deletes it at once, without the trash.
+  package var purge: Bool = false
+
+  /// Deletes it, with an event, if the trash cannot keep it. Otherwise the operation fails, and the snapshot stays.
+  package var discard: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -485,6 +491,12 @@ package nonisolated struct Covey_V1_RestoreSnapshotRequest: @unchecked Sendable 
   package var hasAutoResume: Bool {_storage._autoResume != nil}
   /// Clears the value of `autoResume`. Subsequent reads from it will return its default value.
   package mutating func clearAutoResume() {_uniqueStorage()._autoResume = nil}
+
+  /// Reverts also if the trash cannot keep the disks that are overwritten.
+  package var discard: Bool {
+    get {_storage._discard}
+    set {_uniqueStorage()._discard = newValue}
+  }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1242,7 +1254,7 @@ nonisolated extension Covey_V1_ListSnapshotsResponse: SwiftProtobuf.Message, Swi
 
 nonisolated extension Covey_V1_DeleteSnapshotRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".DeleteSnapshotRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}purge\0\u{1}discard\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1253,6 +1265,8 @@ nonisolated extension Covey_V1_DeleteSnapshotRequest: SwiftProtobuf.Message, Swi
       case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
       case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.purge) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.discard) }()
       default: break
       }
     }
@@ -1268,6 +1282,12 @@ nonisolated extension Covey_V1_DeleteSnapshotRequest: SwiftProtobuf.Message, Swi
     if !self.name.isEmpty {
       try visitor.visitSingularStringField(value: self.name, fieldNumber: 3)
     }
+    if self.purge != false {
+      try visitor.visitSingularBoolField(value: self.purge, fieldNumber: 4)
+    }
+    if self.discard != false {
+      try visitor.visitSingularBoolField(value: self.discard, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1275,6 +1295,8 @@ nonisolated extension Covey_V1_DeleteSnapshotRequest: SwiftProtobuf.Message, Swi
     if lhs.tenant != rhs.tenant {return false}
     if lhs.requestID != rhs.requestID {return false}
     if lhs.name != rhs.name {return false}
+    if lhs.purge != rhs.purge {return false}
+    if lhs.discard != rhs.discard {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1282,7 +1304,7 @@ nonisolated extension Covey_V1_DeleteSnapshotRequest: SwiftProtobuf.Message, Swi
 
 nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RestoreSnapshotRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{1}cold\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{1}annotations\0\u{3}on_expiry\0\u{1}isolated\0\u{3}overwrite_volumes\0\u{3}ttl_from_start\0\u{1}secrets\0\u{3}auto_resume\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{1}cold\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{1}annotations\0\u{3}on_expiry\0\u{1}isolated\0\u{3}overwrite_volumes\0\u{3}ttl_from_start\0\u{1}secrets\0\u{3}auto_resume\0\u{1}discard\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -1301,6 +1323,7 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
     var _ttlFromStart: Bool = false
     var _secrets: Covey_V1_SecretChange? = nil
     var _autoResume: SwiftProtobuf.Google_Protobuf_Duration? = nil
+    var _discard: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1327,6 +1350,7 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
       _ttlFromStart = source._ttlFromStart
       _secrets = source._secrets
       _autoResume = source._autoResume
+      _discard = source._discard
     }
   }
 
@@ -1361,6 +1385,7 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
         case 14: try { try decoder.decodeSingularBoolField(value: &_storage._ttlFromStart) }()
         case 15: try { try decoder.decodeSingularMessageField(value: &_storage._secrets) }()
         case 16: try { try decoder.decodeSingularMessageField(value: &_storage._autoResume) }()
+        case 17: try { try decoder.decodeSingularBoolField(value: &_storage._discard) }()
         default: break
         }
       }
@@ -1421,6 +1446,9 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
       try { if let v = _storage._autoResume {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 16)
       } }()
+      if _storage._discard != false {
+        try visitor.visitSingularBoolField(value: _storage._discard, fieldNumber: 17)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1446,6 +1474,7 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
         if _storage._ttlFromStart != rhs_storage._ttlFromStart {return false}
         if _storage._secrets != rhs_storage._secrets {return false}
         if _storage._autoResume != rhs_storage._autoResume {return false}
+        if _storage._discard != rhs_storage._discard {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -371,8 +371,11 @@ package nonisolated struct Covey_V1_DeleteStackRequest: Sendable {
 
   package var name: String = String()
 
-  /// Also deletes the volumes that it has created or declared.
+  /// Also moves the volumes that it has created to the trash.
   package var volumes: Bool = false
+
+  /// With `volumes`: deletes them at once, without the trash.
+  package var purge: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -383,6 +386,9 @@ package nonisolated struct Covey_V1_DeleteStackResponse: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
+
+  /// What is in the trash, and what has stayed.
+  package var notes: [String] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -965,7 +971,7 @@ nonisolated extension Covey_V1_UpdateStackRequest: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Covey_V1_DeleteStackRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".DeleteStackRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}volumes\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}volumes\0\u{1}purge\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -977,6 +983,7 @@ nonisolated extension Covey_V1_DeleteStackRequest: SwiftProtobuf.Message, SwiftP
       case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
       case 4: try { try decoder.decodeSingularBoolField(value: &self.volumes) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.purge) }()
       default: break
       }
     }
@@ -995,6 +1002,9 @@ nonisolated extension Covey_V1_DeleteStackRequest: SwiftProtobuf.Message, SwiftP
     if self.volumes != false {
       try visitor.visitSingularBoolField(value: self.volumes, fieldNumber: 4)
     }
+    if self.purge != false {
+      try visitor.visitSingularBoolField(value: self.purge, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1003,6 +1013,7 @@ nonisolated extension Covey_V1_DeleteStackRequest: SwiftProtobuf.Message, SwiftP
     if lhs.requestID != rhs.requestID {return false}
     if lhs.name != rhs.name {return false}
     if lhs.volumes != rhs.volumes {return false}
+    if lhs.purge != rhs.purge {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1010,18 +1021,29 @@ nonisolated extension Covey_V1_DeleteStackRequest: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Covey_V1_DeleteStackResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".DeleteStackResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap()
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}notes\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    // Load everything into unknown fields
-    while try decoder.nextFieldNumber() != nil {}
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedStringField(value: &self.notes) }()
+      default: break
+      }
+    }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.notes.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.notes, fieldNumber: 1)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_DeleteStackResponse, rhs: Covey_V1_DeleteStackResponse) -> Bool {
+    if lhs.notes != rhs.notes {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -3365,6 +3365,9 @@ package nonisolated struct Covey_V1_DeleteVirtualMachineRequest: Sendable {
   /// With `force`: a VM that can write to a volume or a share first gets its stop signal and stop timeout.
   package var graceful: Bool = false
 
+  /// Deletes a workspace's disk at once. No other VM's disk goes to the trash by this call.
+  package var purge: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -4684,6 +4687,9 @@ package nonisolated struct Covey_V1_ReplaceVirtualMachineRequest: Sendable {
   package var hasExpectedRevision: Bool {self._expectedRevision != nil}
   /// Clears the value of `expectedRevision`. Subsequent reads from it will return its default value.
   package mutating func clearExpectedRevision() {self._expectedRevision = nil}
+
+  /// Replaces the VM also if the trash cannot keep its root disk.
+  package var discard: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -8657,7 +8663,7 @@ nonisolated extension Covey_V1_RestartVirtualMachineRequest: SwiftProtobuf.Messa
 
 nonisolated extension Covey_V1_DeleteVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".DeleteVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}force\0\u{1}graceful\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}force\0\u{1}graceful\0\u{1}purge\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -8670,6 +8676,7 @@ nonisolated extension Covey_V1_DeleteVirtualMachineRequest: SwiftProtobuf.Messag
       case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
       case 4: try { try decoder.decodeSingularBoolField(value: &self.force) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.graceful) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.purge) }()
       default: break
       }
     }
@@ -8691,6 +8698,9 @@ nonisolated extension Covey_V1_DeleteVirtualMachineRequest: SwiftProtobuf.Messag
     if self.graceful != false {
       try visitor.visitSingularBoolField(value: self.graceful, fieldNumber: 5)
     }
+    if self.purge != false {
+      try visitor.visitSingularBoolField(value: self.purge, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -8700,6 +8710,7 @@ nonisolated extension Covey_V1_DeleteVirtualMachineRequest: SwiftProtobuf.Messag
     if lhs.name != rhs.name {return false}
     if lhs.force != rhs.force {return false}
     if lhs.graceful != rhs.graceful {return false}
+    if lhs.purge != rhs.purge {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -10486,7 +10497,7 @@ nonisolated extension Covey_V1_OptionValue: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Covey_V1_ReplaceVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ReplaceVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}patch\0\u{3}dry_run\0\u{3}expected_revision\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}patch\0\u{3}dry_run\0\u{3}expected_revision\0\u{1}discard\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -10500,6 +10511,7 @@ nonisolated extension Covey_V1_ReplaceVirtualMachineRequest: SwiftProtobuf.Messa
       case 4: try { try decoder.decodeSingularMessageField(value: &self._patch) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.dryRun) }()
       case 6: try { try decoder.decodeSingularInt64Field(value: &self._expectedRevision) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.discard) }()
       default: break
       }
     }
@@ -10528,6 +10540,9 @@ nonisolated extension Covey_V1_ReplaceVirtualMachineRequest: SwiftProtobuf.Messa
     try { if let v = self._expectedRevision {
       try visitor.visitSingularInt64Field(value: v, fieldNumber: 6)
     } }()
+    if self.discard != false {
+      try visitor.visitSingularBoolField(value: self.discard, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -10538,6 +10553,7 @@ nonisolated extension Covey_V1_ReplaceVirtualMachineRequest: SwiftProtobuf.Messa
     if lhs._patch != rhs._patch {return false}
     if lhs.dryRun != rhs.dryRun {return false}
     if lhs._expectedRevision != rhs._expectedRevision {return false}
+    if lhs.discard != rhs.discard {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -87,6 +87,19 @@ package enum Covey_V1_Volumes: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "Protect" metadata.
+        package enum Protect: Sendable {
+            /// Request type for "Protect".
+            package typealias Input = Covey_V1_ProtectVolumeRequest
+            /// Response type for "Protect".
+            package typealias Output = Covey_V1_Volume
+            /// Descriptor for "Protect".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Volumes"),
+                method: "Protect",
+                type: .unary
+            )
+        }
         /// Namespace for "Unprotect" metadata.
         package enum Unprotect: Sendable {
             /// Request type for "Unprotect".
@@ -172,6 +185,7 @@ package enum Covey_V1_Volumes: Sendable {
             List.descriptor,
             Delete.descriptor,
             Resize.descriptor,
+            Protect.descriptor,
             Unprotect.descriptor,
             Snapshot.descriptor,
             Attach.descriptor,
@@ -262,7 +276,8 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Deletes a volume. Fails with a conflict while it is attached.
+        /// > Moves a volume to the trash. Fails with a conflict while it is needed or protected. If the trash cannot keep it, the
+        /// > operation fails and the volume stays.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_DeleteVolumeRequest` messages.
@@ -293,6 +308,24 @@ extension Covey_V1_Volumes {
             request: GRPCCore.StreamingServerRequest<Covey_V1_ResizeVolumeRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VolumeMutation>
+
+        /// Handle the "Protect" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Protects a volume against deletion, or removes that protection.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_ProtectVolumeRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_Volume` messages.
+        func protect(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_ProtectVolumeRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Volume>
 
         /// Handle the "Unprotect" method.
         ///
@@ -469,7 +502,8 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Deletes a volume. Fails with a conflict while it is attached.
+        /// > Moves a volume to the trash. Fails with a conflict while it is needed or protected. If the trash cannot keep it, the
+        /// > operation fails and the volume stays.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteVolumeRequest` message.
@@ -500,6 +534,24 @@ extension Covey_V1_Volumes {
             request: GRPCCore.ServerRequest<Covey_V1_ResizeVolumeRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_VolumeMutation>
+
+        /// Handle the "Protect" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Protects a volume against deletion, or removes that protection.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ProtectVolumeRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_Volume` message.
+        func protect(
+            request: GRPCCore.ServerRequest<Covey_V1_ProtectVolumeRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_Volume>
 
         /// Handle the "Unprotect" method.
         ///
@@ -674,7 +726,8 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Deletes a volume. Fails with a conflict while it is attached.
+        /// > Moves a volume to the trash. Fails with a conflict while it is needed or protected. If the trash cannot keep it, the
+        /// > operation fails and the volume stays.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_DeleteVolumeRequest` message.
@@ -705,6 +758,24 @@ extension Covey_V1_Volumes {
             request: Covey_V1_ResizeVolumeRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_VolumeMutation
+
+        /// Handle the "Protect" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Protects a volume against deletion, or removes that protection.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_ProtectVolumeRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_Volume` to respond with.
+        func protect(
+            request: Covey_V1_ProtectVolumeRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_Volume
 
         /// Handle the "Unprotect" method.
         ///
@@ -877,6 +948,17 @@ extension Covey_V1_Volumes.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Covey_V1_Volumes.Method.Protect.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ProtectVolumeRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_Volume>(),
+            handler: { request, context in
+                try await self.protect(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Covey_V1_Volumes.Method.Unprotect.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_UnprotectVolumeRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_Volume>(),
@@ -997,6 +1079,17 @@ extension Covey_V1_Volumes.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VolumeMutation> {
         let response = try await self.resize(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func protect(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_ProtectVolumeRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Volume> {
+        let response = try await self.protect(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -1131,6 +1224,19 @@ extension Covey_V1_Volumes.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_VolumeMutation> {
         return GRPCCore.ServerResponse<Covey_V1_VolumeMutation>(
             message: try await self.resize(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func protect(
+        request: GRPCCore.ServerRequest<Covey_V1_ProtectVolumeRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_Volume> {
+        return GRPCCore.ServerResponse<Covey_V1_Volume>(
+            message: try await self.protect(
                 request: request.message,
                 context: context
             ),
@@ -1303,7 +1409,8 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Deletes a volume. Fails with a conflict while it is attached.
+        /// > Moves a volume to the trash. Fails with a conflict while it is needed or protected. If the trash cannot keep it, the
+        /// > operation fails and the volume stays.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteVolumeRequest` message.
@@ -1343,6 +1450,29 @@ extension Covey_V1_Volumes {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_VolumeMutation>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_VolumeMutation>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Protect" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Protects a volume against deletion, or removes that protection.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ProtectVolumeRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ProtectVolumeRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_Volume` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func protect<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ProtectVolumeRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ProtectVolumeRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_Volume>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Volume>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Unprotect" method.
@@ -1606,7 +1736,8 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Deletes a volume. Fails with a conflict while it is attached.
+        /// > Moves a volume to the trash. Fails with a conflict while it is needed or protected. If the trash cannot keep it, the
+        /// > operation fails and the volume stays.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteVolumeRequest` message.
@@ -1663,6 +1794,40 @@ extension Covey_V1_Volumes {
             try await self.client.unary(
                 request: request,
                 descriptor: Covey_V1_Volumes.Method.Resize.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Protect" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Protects a volume against deletion, or removes that protection.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ProtectVolumeRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ProtectVolumeRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_Volume` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func protect<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ProtectVolumeRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ProtectVolumeRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_Volume>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Volume>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Volumes.Method.Protect.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -1968,7 +2133,8 @@ extension Covey_V1_Volumes.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Deletes a volume. Fails with a conflict while it is attached.
+    /// > Moves a volume to the trash. Fails with a conflict while it is needed or protected. If the trash cannot keep it, the
+    /// > operation fails and the volume stays.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_DeleteVolumeRequest` message.
@@ -2017,6 +2183,35 @@ extension Covey_V1_Volumes.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ResizeVolumeRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_VolumeMutation>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Protect" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Protects a volume against deletion, or removes that protection.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_ProtectVolumeRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func protect<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_ProtectVolumeRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Volume>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.protect(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ProtectVolumeRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_Volume>(),
             options: options,
             onResponse: handleResponse
         )
@@ -2301,7 +2496,8 @@ extension Covey_V1_Volumes.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Deletes a volume. Fails with a conflict while it is attached.
+    /// > Moves a volume to the trash. Fails with a conflict while it is needed or protected. If the trash cannot keep it, the
+    /// > operation fails and the volume stays.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -2357,6 +2553,39 @@ extension Covey_V1_Volumes.ClientProtocol {
             metadata: metadata
         )
         return try await self.resize(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Protect" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Protects a volume against deletion, or removes that protection.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func protect<Result>(
+        _ message: Covey_V1_ProtectVolumeRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Volume>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_ProtectVolumeRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.protect(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -65,45 +65,43 @@ package nonisolated enum Covey_V1_VolumeFormat: SwiftProtobuf.Enum, Swift.CaseIt
 
 }
 
-package nonisolated struct Covey_V1_Volume: Sendable {
+package nonisolated struct Covey_V1_Volume: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   package var metadata: Covey_V1_Metadata {
-    get {_metadata ?? Covey_V1_Metadata()}
-    set {_metadata = newValue}
+    get {_storage._metadata ?? Covey_V1_Metadata()}
+    set {_uniqueStorage()._metadata = newValue}
   }
   /// Returns true if `metadata` has been explicitly set.
-  package var hasMetadata: Bool {self._metadata != nil}
+  package var hasMetadata: Bool {_storage._metadata != nil}
   /// Clears the value of `metadata`. Subsequent reads from it will return its default value.
-  package mutating func clearMetadata() {self._metadata = nil}
+  package mutating func clearMetadata() {_uniqueStorage()._metadata = nil}
 
   package var spec: Covey_V1_VolumeSpec {
-    get {_spec ?? Covey_V1_VolumeSpec()}
-    set {_spec = newValue}
+    get {_storage._spec ?? Covey_V1_VolumeSpec()}
+    set {_uniqueStorage()._spec = newValue}
   }
   /// Returns true if `spec` has been explicitly set.
-  package var hasSpec: Bool {self._spec != nil}
+  package var hasSpec: Bool {_storage._spec != nil}
   /// Clears the value of `spec`. Subsequent reads from it will return its default value.
-  package mutating func clearSpec() {self._spec = nil}
+  package mutating func clearSpec() {_uniqueStorage()._spec = nil}
 
   package var status: Covey_V1_VolumeStatus {
-    get {_status ?? Covey_V1_VolumeStatus()}
-    set {_status = newValue}
+    get {_storage._status ?? Covey_V1_VolumeStatus()}
+    set {_uniqueStorage()._status = newValue}
   }
   /// Returns true if `status` has been explicitly set.
-  package var hasStatus: Bool {self._status != nil}
+  package var hasStatus: Bool {_storage._status != nil}
   /// Clears the value of `status`. Subsequent reads from it will return its default value.
-  package mutating func clearStatus() {self._status = nil}
+  package mutating func clearStatus() {_uniqueStorage()._status = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _metadata: Covey_V1_Metadata? = nil
-  fileprivate var _spec: Covey_V1_VolumeSpec? = nil
-  fileprivate var _status: Covey_V1_VolumeStatus? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 /// A VM that a volume is attached to.
@@ -169,6 +167,9 @@ package nonisolated struct Covey_V1_VolumeSpec: Sendable {
   package var hasUpload: Bool {self._upload != nil}
   /// Clears the value of `upload`. Subsequent reads from it will return its default value.
   package mutating func clearUpload() {self._upload = nil}
+
+  /// Whether it refuses to be deleted or replaced.
+  package var protected: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -359,6 +360,25 @@ package nonisolated struct Covey_V1_VolumeBackups: @unchecked Sendable {
   fileprivate var _storage = _StorageClass.defaultInstance
 }
 
+package nonisolated struct Covey_V1_ProtectVolumeRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var tenant: String = String()
+
+  package var requestID: String = String()
+
+  package var name: String = String()
+
+  /// Removes the protection.
+  package var off: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 package nonisolated struct Covey_V1_UnprotectVolumeRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -381,34 +401,35 @@ package nonisolated struct Covey_V1_UnprotectVolumeRequest: Sendable {
   package init() {}
 }
 
-package nonisolated struct Covey_V1_VolumeMutation: @unchecked Sendable {
+package nonisolated struct Covey_V1_VolumeMutation: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   package var operation: Covey_V1_Operation {
-    get {_storage._operation ?? Covey_V1_Operation()}
-    set {_uniqueStorage()._operation = newValue}
+    get {_operation ?? Covey_V1_Operation()}
+    set {_operation = newValue}
   }
   /// Returns true if `operation` has been explicitly set.
-  package var hasOperation: Bool {_storage._operation != nil}
+  package var hasOperation: Bool {self._operation != nil}
   /// Clears the value of `operation`. Subsequent reads from it will return its default value.
-  package mutating func clearOperation() {_uniqueStorage()._operation = nil}
+  package mutating func clearOperation() {self._operation = nil}
 
   package var volume: Covey_V1_Volume {
-    get {_storage._volume ?? Covey_V1_Volume()}
-    set {_uniqueStorage()._volume = newValue}
+    get {_volume ?? Covey_V1_Volume()}
+    set {_volume = newValue}
   }
   /// Returns true if `volume` has been explicitly set.
-  package var hasVolume: Bool {_storage._volume != nil}
+  package var hasVolume: Bool {self._volume != nil}
   /// Clears the value of `volume`. Subsequent reads from it will return its default value.
-  package mutating func clearVolume() {_uniqueStorage()._volume = nil}
+  package mutating func clearVolume() {self._volume = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _storage = _StorageClass.defaultInstance
+  fileprivate var _operation: Covey_V1_Operation? = nil
+  fileprivate var _volume: Covey_V1_Volume? = nil
 }
 
 package nonisolated struct Covey_V1_CreateVolumeRequest: Sendable {
@@ -505,6 +526,12 @@ package nonisolated struct Covey_V1_DeleteVolumeRequest: Sendable {
 
   package var name: String = String()
 
+  /// Deletes it at once, without the trash.
+  package var purge: Bool = false
+
+  /// Deletes it, with an event, if the trash cannot keep it.
+  package var discard: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -592,34 +619,35 @@ package nonisolated struct Covey_V1_DetachVolumeRequest: Sendable {
   package init() {}
 }
 
-package nonisolated struct Covey_V1_VolumeAttachmentResponse: @unchecked Sendable {
+package nonisolated struct Covey_V1_VolumeAttachmentResponse: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   package var volume: Covey_V1_Volume {
-    get {_storage._volume ?? Covey_V1_Volume()}
-    set {_uniqueStorage()._volume = newValue}
+    get {_volume ?? Covey_V1_Volume()}
+    set {_volume = newValue}
   }
   /// Returns true if `volume` has been explicitly set.
-  package var hasVolume: Bool {_storage._volume != nil}
+  package var hasVolume: Bool {self._volume != nil}
   /// Clears the value of `volume`. Subsequent reads from it will return its default value.
-  package mutating func clearVolume() {_uniqueStorage()._volume = nil}
+  package mutating func clearVolume() {self._volume = nil}
 
   package var virtualMachine: Covey_V1_VirtualMachine {
-    get {_storage._virtualMachine ?? Covey_V1_VirtualMachine()}
-    set {_uniqueStorage()._virtualMachine = newValue}
+    get {_virtualMachine ?? Covey_V1_VirtualMachine()}
+    set {_virtualMachine = newValue}
   }
   /// Returns true if `virtualMachine` has been explicitly set.
-  package var hasVirtualMachine: Bool {_storage._virtualMachine != nil}
+  package var hasVirtualMachine: Bool {self._virtualMachine != nil}
   /// Clears the value of `virtualMachine`. Subsequent reads from it will return its default value.
-  package mutating func clearVirtualMachine() {_uniqueStorage()._virtualMachine = nil}
+  package mutating func clearVirtualMachine() {self._virtualMachine = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _storage = _StorageClass.defaultInstance
+  fileprivate var _volume: Covey_V1_Volume? = nil
+  fileprivate var _virtualMachine: Covey_V1_VirtualMachine? = nil
 }
 
 package nonisolated struct Covey_V1_ExportVolumeRequest: Sendable {
@@ -750,41 +778,81 @@ nonisolated extension Covey_V1_Volume: SwiftProtobuf.Message, SwiftProtobuf._Mes
   package static let protoMessageName: String = _protobuf_package + ".Volume"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}metadata\0\u{1}spec\0\u{1}status\0")
 
+  fileprivate class _StorageClass {
+    var _metadata: Covey_V1_Metadata? = nil
+    var _spec: Covey_V1_VolumeSpec? = nil
+    var _status: Covey_V1_VolumeStatus? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _metadata = source._metadata
+      _spec = source._spec
+      _status = source._status
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._metadata) }()
-      case 2: try { try decoder.decodeSingularMessageField(value: &self._spec) }()
-      case 3: try { try decoder.decodeSingularMessageField(value: &self._status) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._metadata) }()
+        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._spec) }()
+        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._status) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._metadata {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    try { if let v = self._spec {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-    } }()
-    try { if let v = self._status {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-    } }()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._metadata {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      try { if let v = _storage._spec {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+      } }()
+      try { if let v = _storage._status {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+      } }()
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_Volume, rhs: Covey_V1_Volume) -> Bool {
-    if lhs._metadata != rhs._metadata {return false}
-    if lhs._spec != rhs._spec {return false}
-    if lhs._status != rhs._status {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._metadata != rhs_storage._metadata {return false}
+        if _storage._spec != rhs_storage._spec {return false}
+        if _storage._status != rhs_storage._status {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -837,7 +905,7 @@ nonisolated extension Covey_V1_VolumeAttachment: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Covey_V1_VolumeSpec: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".VolumeSpec"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}size_bytes\0\u{1}format\0\u{1}source\0\u{1}attachments\0\u{1}deleting\0\u{1}snapshot\0\u{1}upload\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}size_bytes\0\u{1}format\0\u{1}source\0\u{1}attachments\0\u{1}deleting\0\u{1}snapshot\0\u{1}upload\0\u{1}protected\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -852,6 +920,7 @@ nonisolated extension Covey_V1_VolumeSpec: SwiftProtobuf.Message, SwiftProtobuf.
       case 5: try { try decoder.decodeSingularBoolField(value: &self.deleting) }()
       case 6: try { try decoder.decodeSingularStringField(value: &self._snapshot) }()
       case 7: try { try decoder.decodeSingularStringField(value: &self._upload) }()
+      case 8: try { try decoder.decodeSingularBoolField(value: &self.protected) }()
       default: break
       }
     }
@@ -883,6 +952,9 @@ nonisolated extension Covey_V1_VolumeSpec: SwiftProtobuf.Message, SwiftProtobuf.
     try { if let v = self._upload {
       try visitor.visitSingularStringField(value: v, fieldNumber: 7)
     } }()
+    if self.protected != false {
+      try visitor.visitSingularBoolField(value: self.protected, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -894,6 +966,7 @@ nonisolated extension Covey_V1_VolumeSpec: SwiftProtobuf.Message, SwiftProtobuf.
     if lhs.deleting != rhs.deleting {return false}
     if lhs._snapshot != rhs._snapshot {return false}
     if lhs._upload != rhs._upload {return false}
+    if lhs.protected != rhs.protected {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1188,6 +1261,51 @@ nonisolated extension Covey_V1_VolumeBackups: SwiftProtobuf.Message, SwiftProtob
   }
 }
 
+nonisolated extension Covey_V1_ProtectVolumeRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ProtectVolumeRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}off\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.off) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.tenant.isEmpty {
+      try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 1)
+    }
+    if !self.requestID.isEmpty {
+      try visitor.visitSingularStringField(value: self.requestID, fieldNumber: 2)
+    }
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 3)
+    }
+    if self.off != false {
+      try visitor.visitSingularBoolField(value: self.off, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_ProtectVolumeRequest, rhs: Covey_V1_ProtectVolumeRequest) -> Bool {
+    if lhs.tenant != rhs.tenant {return false}
+    if lhs.requestID != rhs.requestID {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs.off != rhs.off {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
 nonisolated extension Covey_V1_UnprotectVolumeRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".UnprotectVolumeRequest"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}replica\0\u{1}backups\0")
@@ -1242,74 +1360,36 @@ nonisolated extension Covey_V1_VolumeMutation: SwiftProtobuf.Message, SwiftProto
   package static let protoMessageName: String = _protobuf_package + ".VolumeMutation"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}operation\0\u{1}volume\0")
 
-  fileprivate class _StorageClass {
-    var _operation: Covey_V1_Operation? = nil
-    var _volume: Covey_V1_Volume? = nil
-
-      // This property is used as the initial default value for new instances of the type.
-      // The type itself is protecting the reference to its storage via CoW semantics.
-      // This will force a copy to be made of this reference when the first mutation occurs;
-      // hence, it is safe to mark this as `nonisolated(unsafe)`.
-      static nonisolated(unsafe) let defaultInstance = _StorageClass()
-
-    private init() {}
-
-    init(copying source: _StorageClass) {
-      _operation = source._operation
-      _volume = source._volume
-    }
-  }
-
-  fileprivate mutating func _uniqueStorage() -> _StorageClass {
-    if !isKnownUniquelyReferenced(&_storage) {
-      _storage = _StorageClass(copying: _storage)
-    }
-    return _storage
-  }
-
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    _ = _uniqueStorage()
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      while let fieldNumber = try decoder.nextFieldNumber() {
-        // The use of inline closures is to circumvent an issue where the compiler
-        // allocates stack space for every case branch when no optimizations are
-        // enabled. https://github.com/apple/swift-protobuf/issues/1034
-        switch fieldNumber {
-        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._operation) }()
-        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._volume) }()
-        default: break
-        }
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._operation) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._volume) }()
+      default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every if/case branch local when no optimizations
-      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-      // https://github.com/apple/swift-protobuf/issues/1182
-      try { if let v = _storage._operation {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-      } }()
-      try { if let v = _storage._volume {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-      } }()
-    }
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._operation {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try { if let v = self._volume {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_VolumeMutation, rhs: Covey_V1_VolumeMutation) -> Bool {
-    if lhs._storage !== rhs._storage {
-      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
-        let _storage = _args.0
-        let rhs_storage = _args.1
-        if _storage._operation != rhs_storage._operation {return false}
-        if _storage._volume != rhs_storage._volume {return false}
-        return true
-      }
-      if !storagesAreEqual {return false}
-    }
+    if lhs._operation != rhs._operation {return false}
+    if lhs._volume != rhs._volume {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1496,7 +1576,7 @@ nonisolated extension Covey_V1_ListVolumesResponse: SwiftProtobuf.Message, Swift
 
 nonisolated extension Covey_V1_DeleteVolumeRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".DeleteVolumeRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}purge\0\u{1}discard\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1507,6 +1587,8 @@ nonisolated extension Covey_V1_DeleteVolumeRequest: SwiftProtobuf.Message, Swift
       case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
       case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.purge) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.discard) }()
       default: break
       }
     }
@@ -1522,6 +1604,12 @@ nonisolated extension Covey_V1_DeleteVolumeRequest: SwiftProtobuf.Message, Swift
     if !self.name.isEmpty {
       try visitor.visitSingularStringField(value: self.name, fieldNumber: 3)
     }
+    if self.purge != false {
+      try visitor.visitSingularBoolField(value: self.purge, fieldNumber: 4)
+    }
+    if self.discard != false {
+      try visitor.visitSingularBoolField(value: self.discard, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1529,6 +1617,8 @@ nonisolated extension Covey_V1_DeleteVolumeRequest: SwiftProtobuf.Message, Swift
     if lhs.tenant != rhs.tenant {return false}
     if lhs.requestID != rhs.requestID {return false}
     if lhs.name != rhs.name {return false}
+    if lhs.purge != rhs.purge {return false}
+    if lhs.discard != rhs.discard {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1733,74 +1823,36 @@ nonisolated extension Covey_V1_VolumeAttachmentResponse: SwiftProtobuf.Message, 
   package static let protoMessageName: String = _protobuf_package + ".VolumeAttachmentResponse"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}volume\0\u{3}virtual_machine\0")
 
-  fileprivate class _StorageClass {
-    var _volume: Covey_V1_Volume? = nil
-    var _virtualMachine: Covey_V1_VirtualMachine? = nil
-
-      // This property is used as the initial default value for new instances of the type.
-      // The type itself is protecting the reference to its storage via CoW semantics.
-      // This will force a copy to be made of this reference when the first mutation occurs;
-      // hence, it is safe to mark this as `nonisolated(unsafe)`.
-      static nonisolated(unsafe) let defaultInstance = _StorageClass()
-
-    private init() {}
-
-    init(copying source: _StorageClass) {
-      _volume = source._volume
-      _virtualMachine = source._virtualMachine
-    }
-  }
-
-  fileprivate mutating func _uniqueStorage() -> _StorageClass {
-    if !isKnownUniquelyReferenced(&_storage) {
-      _storage = _StorageClass(copying: _storage)
-    }
-    return _storage
-  }
-
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    _ = _uniqueStorage()
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      while let fieldNumber = try decoder.nextFieldNumber() {
-        // The use of inline closures is to circumvent an issue where the compiler
-        // allocates stack space for every case branch when no optimizations are
-        // enabled. https://github.com/apple/swift-protobuf/issues/1034
-        switch fieldNumber {
-        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._volume) }()
-        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._virtualMachine) }()
-        default: break
-        }
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._volume) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._virtualMachine) }()
+      default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every if/case branch local when no optimizations
-      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-      // https://github.com/apple/swift-protobuf/issues/1182
-      try { if let v = _storage._volume {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-      } }()
-      try { if let v = _storage._virtualMachine {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-      } }()
-    }
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._volume {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try { if let v = self._virtualMachine {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_VolumeAttachmentResponse, rhs: Covey_V1_VolumeAttachmentResponse) -> Bool {
-    if lhs._storage !== rhs._storage {
-      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
-        let _storage = _args.0
-        let rhs_storage = _args.1
-        if _storage._volume != rhs_storage._volume {return false}
-        if _storage._virtualMachine != rhs_storage._virtualMachine {return false}
-        return true
-      }
-      if !storagesAreEqual {return false}
-    }
+    if lhs._volume != rhs._volume {return false}
+    if lhs._virtualMachine != rhs._virtualMachine {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

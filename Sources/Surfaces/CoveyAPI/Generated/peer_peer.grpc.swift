@@ -931,6 +931,19 @@ package enum Covey_Peer_Peers: Sendable {
                 type: .bidirectionalStreaming
             )
         }
+        /// Namespace for "CheckTrash" metadata.
+        package enum CheckTrash: Sendable {
+            /// Request type for "CheckTrash".
+            package typealias Input = Covey_Peer_CheckTrashRequest
+            /// Response type for "CheckTrash".
+            package typealias Output = Covey_Peer_CheckTrashResponse
+            /// Descriptor for "CheckTrash".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.peer.Peers"),
+                method: "CheckTrash",
+                type: .unary
+            )
+        }
         /// Descriptors for all methods in the "covey.peer.Peers" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             GetCAKey.descriptor,
@@ -941,7 +954,8 @@ package enum Covey_Peer_Peers: Sendable {
             PrepareMachine.descriptor,
             PutCopy.descriptor,
             DigestCopy.descriptor,
-            MigrateLive.descriptor
+            MigrateLive.descriptor,
+            CheckTrash.descriptor
         ]
     }
 }
@@ -1133,6 +1147,24 @@ extension Covey_Peer_Peers {
             request: GRPCCore.StreamingServerRequest<Covey_Peer_LivePart>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_LivePart>
+
+        /// Handle the "CheckTrash" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Says whether the node's trash could keep some of its data.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_Peer_CheckTrashRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_Peer_CheckTrashResponse` messages.
+        func checkTrash(
+            request: GRPCCore.StreamingServerRequest<Covey_Peer_CheckTrashRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_CheckTrashResponse>
     }
 
     /// Service protocol for the "covey.peer.Peers" service.
@@ -1308,6 +1340,24 @@ extension Covey_Peer_Peers {
             request: GRPCCore.StreamingServerRequest<Covey_Peer_LivePart>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_LivePart>
+
+        /// Handle the "CheckTrash" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Says whether the node's trash could keep some of its data.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_Peer_CheckTrashRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_Peer_CheckTrashResponse` message.
+        func checkTrash(
+            request: GRPCCore.ServerRequest<Covey_Peer_CheckTrashRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_Peer_CheckTrashResponse>
     }
 
     /// Simple service protocol for the "covey.peer.Peers" service.
@@ -1484,6 +1534,24 @@ extension Covey_Peer_Peers {
             response: GRPCCore.RPCWriter<Covey_Peer_LivePart>,
             context: GRPCCore.ServerContext
         ) async throws
+
+        /// Handle the "CheckTrash" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Says whether the node's trash could keep some of its data.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_Peer_CheckTrashRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_Peer_CheckTrashResponse` to respond with.
+        func checkTrash(
+            request: Covey_Peer_CheckTrashRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_Peer_CheckTrashResponse
     }
 }
 
@@ -1590,6 +1658,17 @@ extension Covey_Peer_Peers.StreamingServiceProtocol {
                 )
             }
         )
+        router.registerHandler(
+            forMethod: Covey_Peer_Peers.Method.CheckTrash.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_CheckTrashRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_CheckTrashResponse>(),
+            handler: { request, context in
+                try await self.checkTrash(
+                    request: request,
+                    context: context
+                )
+            }
+        )
     }
 }
 
@@ -1682,6 +1761,17 @@ extension Covey_Peer_Peers.ServiceProtocol {
             context: context
         )
         return response
+    }
+
+    package func checkTrash(
+        request: GRPCCore.StreamingServerRequest<Covey_Peer_CheckTrashRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_CheckTrashResponse> {
+        let response = try await self.checkTrash(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
     }
 }
 
@@ -1814,6 +1904,19 @@ extension Covey_Peer_Peers.SimpleServiceProtocol {
                 )
                 return [:]
             }
+        )
+    }
+
+    package func checkTrash(
+        request: GRPCCore.ServerRequest<Covey_Peer_CheckTrashRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_Peer_CheckTrashResponse> {
+        return GRPCCore.ServerResponse<Covey_Peer_CheckTrashResponse>(
+            message: try await self.checkTrash(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
         )
     }
 }
@@ -2036,6 +2139,29 @@ extension Covey_Peer_Peers {
             deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_LivePart>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_Peer_LivePart>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "CheckTrash" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Says whether the node's trash could keep some of its data.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_Peer_CheckTrashRequest` message.
+        ///   - serializer: A serializer for `Covey_Peer_CheckTrashRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_Peer_CheckTrashResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func checkTrash<Result>(
+            request: GRPCCore.ClientRequest<Covey_Peer_CheckTrashRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_Peer_CheckTrashRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_CheckTrashResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_CheckTrashResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
     }
 
@@ -2358,6 +2484,40 @@ extension Covey_Peer_Peers {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "CheckTrash" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Says whether the node's trash could keep some of its data.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_Peer_CheckTrashRequest` message.
+        ///   - serializer: A serializer for `Covey_Peer_CheckTrashRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_Peer_CheckTrashResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func checkTrash<Result>(
+            request: GRPCCore.ClientRequest<Covey_Peer_CheckTrashRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_Peer_CheckTrashRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_CheckTrashResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_CheckTrashResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_Peer_Peers.Method.CheckTrash.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -2614,6 +2774,35 @@ extension Covey_Peer_Peers.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_LivePart>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_LivePart>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "CheckTrash" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Says whether the node's trash could keep some of its data.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_Peer_CheckTrashRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func checkTrash<Result>(
+        request: GRPCCore.ClientRequest<Covey_Peer_CheckTrashRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_CheckTrashResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.checkTrash(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_CheckTrashRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_CheckTrashResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -2910,6 +3099,39 @@ extension Covey_Peer_Peers.ClientProtocol {
             producer: producer
         )
         return try await self.migrateLive(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "CheckTrash" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Says whether the node's trash could keep some of its data.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func checkTrash<Result>(
+        _ message: Covey_Peer_CheckTrashRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_CheckTrashResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_Peer_CheckTrashRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.checkTrash(
             request: request,
             options: options,
             onResponse: handleResponse

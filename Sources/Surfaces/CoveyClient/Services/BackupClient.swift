@@ -154,7 +154,7 @@ package struct BackupClient: ServiceClient {
 
     /// - Parameter service: Not empty puts them in the place of those of a replica; a `slot` of 0 is the backup's.
     package func restoreVolumes(
-        _ id: String, in store: String, on node: String, replace: Bool, service: String, slot: Int,
+        _ id: String, in store: String, on node: String, replace: Bool, discard: Bool, service: String, slot: Int,
         progress: @escaping Progress
     ) async throws -> (volumes: [Volume], notes: [String]) {
         let request = Covey_V1_RestoreVolumesRequest.with {
@@ -163,6 +163,7 @@ package struct BackupClient: ServiceClient {
             $0.store = store
             $0.node = node
             $0.replace = replace
+            $0.discard = discard
             $0.service = service
             $0.slot = Int64(slot)
         }

@@ -140,7 +140,8 @@ package struct MachineClient: ServiceClient {
 
     /// Asks for it to be deleted; `force` also while it runs, and then `graceful` with its stop signal and timeout.
     package func delete(
-        _ name: String, force: Bool = false, graceful: Bool = false, requestID: String = CoveyClient.requestID()
+        _ name: String, force: Bool = false, graceful: Bool = false, purge: Bool = false,
+        requestID: String = CoveyClient.requestID()
     ) async throws -> Mutation<VirtualMachine> {
         try await client.deleting(name, id: \.subject.metadata.id) { reference in
             let request: Covey_V1_DeleteVirtualMachineRequest = .with {
@@ -149,6 +150,7 @@ package struct MachineClient: ServiceClient {
                 $0.name = reference
                 $0.force = force
                 $0.graceful = graceful
+                $0.purge = purge
             }
             return try client.mutation(try await rpc.delete(request, options: options))
         } readFirst: {

@@ -47,13 +47,16 @@ package struct SnapshotClient: ServiceClient {
     }
 
     /// Asks for a snapshot to be deleted.
-    package func delete(_ name: String, requestID: String = CoveyClient.requestID()) async throws -> Mutation<Snapshot>
+    package func delete(_ name: String, _ disposal: Disposal = .keep, requestID: String = CoveyClient.requestID())
+        async throws -> Mutation<Snapshot>
     {
         try await client.deleting(name, id: \.subject.metadata.id) { reference in
             let request: Covey_V1_DeleteSnapshotRequest = .with {
                 $0.tenant = tenant
                 $0.requestID = requestID
                 $0.name = reference
+                $0.purge = disposal == .purge
+                $0.discard = disposal == .keepIfPossible
             }
             return try mutation(try await rpc.delete(request, options: options))
         } readFirst: {
@@ -67,9 +70,10 @@ package struct SnapshotClient: ServiceClient {
     ///   - newName: The new machine's name; nil is the snapshot's own machine, which has to be stopped.
     ///   - cold: Whether it boots from the disk, without the memory.
     ///   - overwritesVolumes: Confirms a revert to a snapshot that has volumes.
+    ///   - discards: Whether it reverts also if the trash cannot keep the disks.
     package func restore(
         _ name: String, as newName: String? = nil, cold: Bool = false, _ claim: PoolClaim = PoolClaim(),
-        overwritesVolumes: Bool = false, requestID: String = CoveyClient.requestID()
+        overwritesVolumes: Bool = false, discards: Bool = false, requestID: String = CoveyClient.requestID()
     ) async throws -> Mutation<VirtualMachine> {
         var message = Covey_V1_RestoreSnapshotRequest()
         message.tenant = tenant
@@ -77,6 +81,7 @@ package struct SnapshotClient: ServiceClient {
         message.name = name
         (message.cold, message.claim) = (cold, .init(claim))
         message.overwriteVolumes = overwritesVolumes
+        message.discard = discards
         if let newName { message.newName = newName }
         return try await client.repeatable { [request = message] in
             let answer = try await rpc.restore(request, options: options)

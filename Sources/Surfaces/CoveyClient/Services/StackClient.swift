@@ -42,15 +42,16 @@ package struct StackClient: ServiceClient {
         return try await client.repeatable { try StackSummary(try await rpc.update(request, options: options)) }
     }
 
-    /// Returns when the stack is gone.
-    package func delete(_ name: String, volumes: Bool) async throws {
+    /// Returns when the stack is gone, with notes on what is in the trash and what has stayed.
+    package func delete(_ name: String, volumes: Bool, purge: Bool) async throws -> [String] {
         let request = Covey_V1_DeleteStackRequest.with {
             $0.tenant = tenant
             $0.requestID = CoveyClient.requestID()
             $0.name = name
             $0.volumes = volumes
+            $0.purge = purge
         }
-        _ = try await client.once { try await rpc.delete(request, options: streamOptions) }
+        return try await client.once { try await rpc.delete(request, options: streamOptions) }.notes
     }
 
     package func declare(_ name: String, _ declaration: StackDeclaration) async throws {

@@ -25,20 +25,11 @@ package struct SystemClient: ServiceClient {
         }
     }
 
-    /// A node's quarantined and superseded data. An empty node is the called one.
-    package func trash(on node: String = "") async throws -> [Leak] {
-        let request = Covey_V1_ListTrashRequest.with { $0.node = node }
-        return try await client.repeatable {
-            try await monitoring.listTrash(request, options: options).items.map { Leak($0) }
-        }
-    }
-
     /// Gives an entry of the trash a record. Nil keeps the name or the tenant that it had.
-    package func recoverLeak(_ id: String, as name: String?, in tenant: String?, on node: String = "") async throws
+    package func recoverLeak(_ id: String, as name: String?, in tenant: String?) async throws
         -> ResourceReference
     {
         var message = Covey_V1_RecoverLeakRequest()
-        message.node = node
         message.id = id
         if let name { message.newName = name }
         if let tenant { message.newTenant = tenant }
@@ -48,12 +39,10 @@ package struct SystemClient: ServiceClient {
     }
 
     /// Removes one thing from quarantine.
-    package func purgeLeak(_ id: String, on node: String = "", requestID: String = CoveyClient.requestID()) async throws
-    {
+    package func purgeLeak(_ id: String, requestID: String = CoveyClient.requestID()) async throws {
         let request = Covey_V1_PurgeLeakRequest.with {
             $0.requestID = requestID
             $0.id = id
-            $0.node = node
         }
         _ = try await client.repeatable { try await monitoring.purgeLeak(request, options: options) }
     }

@@ -45,13 +45,19 @@ package struct TenantClient: ServiceClient {
     }
 
     /// Deletes a tenant that has no resources.
-    package func delete(_ name: String) async throws {
-        _ = try await client.deleting(name, id: \String.self) { _ in
-            _ = try await rpc.delete(.with { $0.name = name }, options: options)
-            return name
+    ///
+    /// - Parameter force: Purges what it has in the trash, which is returned.
+    @discardableResult
+    package func delete(_ name: String, force: Bool = false) async throws -> [String] {
+        let request = Covey_V1_DeleteTenantRequest.with {
+            $0.name = name
+            $0.force = force
+        }
+        return try await client.deleting(name, id: { (_: [String]) in name }) { _ in
+            try await rpc.delete(request, options: options).lost
         } readFirst: {
             _ = try await get(of: name)
-            return name
+            return []
         }
     }
 

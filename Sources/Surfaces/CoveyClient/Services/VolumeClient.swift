@@ -44,12 +44,16 @@ package struct VolumeClient: ServiceClient {
     }
 
     /// Asks for a volume to be deleted.
-    package func delete(_ name: String, requestID: String = CoveyClient.requestID()) async throws -> Mutation<Volume> {
+    package func delete(_ name: String, _ disposal: Disposal = .keep, requestID: String = CoveyClient.requestID())
+        async throws -> Mutation<Volume>
+    {
         try await client.deleting(name, id: \.subject.metadata.id) { reference in
             let request: Covey_V1_DeleteVolumeRequest = .with {
                 $0.tenant = tenant
                 $0.requestID = requestID
                 $0.name = reference
+                $0.purge = disposal == .purge
+                $0.discard = disposal == .keepIfPossible
             }
             return try mutation(try await rpc.delete(request, options: options))
         } readFirst: {
@@ -74,6 +78,17 @@ package struct VolumeClient: ServiceClient {
             ($0.tenant, $0.requestID, $0.name, $0.sizeBytes) = (tenant, requestID, name, size.bytes)
         }
         return try await client.repeatable { try mutation(try await rpc.resize(request, options: options)) }
+    }
+
+    /// Protects a volume against deletion, or removes that protection.
+    package func protect(_ name: String, off: Bool) async throws -> Volume {
+        let request = Covey_V1_ProtectVolumeRequest.with {
+            $0.tenant = tenant
+            $0.requestID = CoveyClient.requestID()
+            $0.name = name
+            $0.off = off
+        }
+        return try await client.repeatable { try Volume(try await rpc.protect(request, options: options)) }
     }
 
     /// Ends the replication or the backup schedule that a volume has kept from an earlier VM.

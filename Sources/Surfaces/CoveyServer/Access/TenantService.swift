@@ -44,13 +44,31 @@ struct TenantService: Covey_V1_Tenants.SimpleServiceProtocol, APIService {
         return response
     }
 
-    func delete(request: Covey_V1_DeleteTenantRequest, context: ServerContext) async throws
+    func delete(request: Covey_V1_DeleteTenantRequest, context call: ServerContext) async throws
         -> Covey_V1_DeleteTenantResponse
     {
         let tenant = try Tenant(request.name)
         _ = try await tenants.get(tenant, withUsage: false)
+        try await tenants.checkRemovable(tenant)
+        let trash = try await TrashSurvey(of: "", in: tenant, context)
+        if !request.force {
+            if let error = trash.errors.first {
+                throw CoveyError(
+                    .conflict, "tenant \(tenant) may have data in the trash: \(error.message)",
+                    remedy: "bring that node back, or add --force", retryable: false)
+            }
+            guard trash.losses.isEmpty else {
+                throw CoveyError(
+                    .conflict, "tenant \(tenant) still has \(trash.losses.abridged) in the trash",
+                    remedy:
+                        "restore what you need (covey trash ls --tenant \(tenant)); --force deletes the rest for good",
+                    resource: ResourceReference("tenant", "\(tenant)"), retryable: false)
+            }
+        }
+        // A later tenant of this name must not find them.
+        try await trash.purge(context)
         try await tenants.remove(tenant)
-        return .init()
+        return .with { $0.lost = trash.losses }
     }
 
     func setReach(request: Covey_V1_SetReachRequest, context: ServerContext) async throws -> Covey_V1_TenantAccount {

@@ -47,7 +47,8 @@ extension BackupService {
         let catalog = try await BackupCatalog(context, tenant: request.tenant, node: request.node)
         try await streaming(to: response) { progress in
             let found = try await catalog.find(request.name, in: request.store)
-            var restore = try await VolumeRestore(found, catalog, progress: progress)
+            var restore = try await VolumeRestore(
+                found, catalog, disposal: Disposal(purge: false, discard: request.discard), progress: progress)
             if request.service.isEmpty {
                 guard request.slot == 0 else { throw CoveyError(.invalid, "a slot needs a service") }
             } else {

@@ -66,8 +66,13 @@ struct BackupSource: Sendable {
         }
     }
 
+    /// Takes back a volume of a restore that has failed.
     func remove(_ id: VolumeID) async throws {
-        try await remove { try await repositories.volumes.requestRemoval(id, node: node, requestID: $0).operation }
+        try await remove {
+            try await repositories.volumes.requestRemoval(
+                id, because: .failedCreation, disposal: .purge, node: node, requestID: $0
+            ).operation
+        }
     }
 
     func remove(_ id: ImageID) async throws {
@@ -93,6 +98,13 @@ struct BackupSource: Sendable {
         _ = try context.validation.volumeSize(volume.size)
     }
 
+    /// Waits for a removal, given its request id. What is gone already is no error.
+    private func remove(_ request: (String) async throws -> Operation) async throws {
+        _ = try await ifFound { try await context.finish(request(context.requestID("")), within: .seconds(300)) }
+    }
+}
+
+extension ServiceContext {
     /// Asks until there is a result. Errors: ``ErrorCode/deadline``.
     func poll<T: Sendable>(_ what: String, within limit: Duration, _ find: @escaping @Sendable () async throws -> T?)
         async throws -> T
@@ -104,10 +116,5 @@ struct BackupSource: Sendable {
                 try await Task.sleep(for: .milliseconds(200))
             }
         }
-    }
-
-    /// Waits for a removal, given its request id. What is gone already is no error.
-    private func remove(_ request: (String) async throws -> Operation) async throws {
-        _ = try await ifFound { try await context.finish(request(context.requestID("")), within: .seconds(300)) }
     }
 }

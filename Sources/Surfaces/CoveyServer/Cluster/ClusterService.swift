@@ -86,8 +86,27 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol, APIService {
         guard node.metadata.id != context.settings.node else {
             throw CoveyError(.conflict, "node \(node.metadata.name) is this host", remedy: "use covey cluster leave")
         }
-        let lost = try await remove(node, isLost: request.force)
-        return .with { $0.lost = lost }
+        let trash = try await trashLosses(of: node, isAccepted: request.force)
+        // A running node whose trash is all that it has is not lost.
+        let lost = try await remove(node, isLost: request.force && trash.isEmpty)
+        return .with { $0.lost = lost + trash.map { "\($0), which was in its trash" } }
+    }
+
+    /// What the trash of a running node holds that has no other copy.
+    /// Errors: ``ErrorCode/conflict`` unless its loss is accepted, and if the node has other data too.
+    private func trashLosses(of node: Node, isAccepted: Bool) async throws -> [String] {
+        let name = node.metadata.name
+        let losses = try await TrashSurvey(of: "\(node.metadata.id)", in: nil, context).losses
+        guard !losses.isEmpty else { return [] }
+        try await NodeRemoval(node, from: context.repositories).check(isSilent: false)
+        guard isAccepted else {
+            throw CoveyError(
+                .conflict, "node \(name) still has \(losses.abridged) in its trash",
+                remedy:
+                    "restore what you need (covey trash ls --node \(name)) and drain it again; --force gives up the rest",
+                resource: ResourceReference("node", name), retryable: false)
+        }
+        return losses
     }
 
     func hold(request: Covey_V1_HoldClusterRequest, context call: ServerContext) async throws

@@ -22,6 +22,7 @@ struct PeerService: Covey_Peer_Peers.SimpleServiceProtocol {
             RPC("MigrateLive", MethodRule(.nodes)),
             RPC("ListFiles", MethodRule(.nodes)),
             RPC("ReadFile", MethodRule(.nodes)),
+            RPC("CheckTrash", MethodRule(.nodes)),
         ])
 
     let nodes: Nodes
@@ -29,6 +30,14 @@ struct PeerService: Covey_Peer_Peers.SimpleServiceProtocol {
     let artifacts: any ArtifactSource
     let machines: any MachineReceiver
     let keys: NodeKeyRing?
+    let local: ServiceContext
+
+    func checkTrash(request: Covey_Peer_CheckTrashRequest, context: ServerContext) async throws
+        -> Covey_Peer_CheckTrashResponse
+    {
+        let obstacle = try await local.gateway.trashObstacle(on: local.settings.node, to: TrashDemand(request))
+        return .with { if let obstacle { $0.obstacle = obstacle } }
+    }
 
     func getCAKey(request: Covey_Peer_GetCAKeyRequest, context: ServerContext) async throws
         -> Covey_Peer_GetCAKeyResponse

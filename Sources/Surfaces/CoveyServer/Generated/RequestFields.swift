@@ -181,6 +181,11 @@ extension Covey_V1_GetTenantRequest: TenantMessage {}
 extension Covey_V1_DeleteTenantRequest: NamedMessage {}
 extension Covey_V1_SetQuotaRequest: NamedMessage {}
 extension Covey_V1_SetReachRequest: NamedMessage {}
+extension Covey_V1_ListTrashEntriesRequest: TenantMessage {}
+extension Covey_V1_RestoreTrashEntryRequest: TenantMessage {}
+extension Covey_V1_RestoreTrashEntryRequest: NamedMessage {}
+extension Covey_V1_PurgeTrashEntryRequest: MutationMessage {}
+extension Covey_V1_PurgeTrashEntryRequest: NamedMessage {}
 extension Covey_V1_CreateVirtualMachineRequest: MutationMessage {}
 extension Covey_V1_CreateVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_PauseVirtualMachineRequest: MutationMessage {}
@@ -229,6 +234,8 @@ extension Covey_V1_WriteExecRequest: TenantMessage {}
 extension Covey_V1_WriteExecRequest: NamedMessage {}
 extension Covey_V1_ListConnectionsRequest: TenantMessage {}
 extension Covey_V1_ListConnectionsRequest: NamedMessage {}
+extension Covey_V1_ProtectVolumeRequest: MutationMessage {}
+extension Covey_V1_ProtectVolumeRequest: NamedMessage {}
 extension Covey_V1_UnprotectVolumeRequest: MutationMessage {}
 extension Covey_V1_UnprotectVolumeRequest: NamedMessage {}
 extension Covey_V1_CreateVolumeRequest: MutationMessage {}

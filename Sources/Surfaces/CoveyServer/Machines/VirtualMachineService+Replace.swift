@@ -18,6 +18,11 @@ extension VirtualMachineService {
             of: old, MachinePatch(request.patch), context, requestID: requestID,
             dryRun: request.dryRun)
         try await replacement.check()
+        if !request.discard, old.leavesTrash(because: .replaced) {
+            var check = TrashCheck(context)
+            check.add(rootDiskOf: old)
+            try await check.require(or: "add --discard")
+        }
         if request.dryRun { return mutation(replacement.successor, nil) }
         let made = try await replacement.carryOut()
         return mutation(made.machine, made.operation)

@@ -190,11 +190,17 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
                 remedy: "stop it first (covey vm stop \(name)), or force the removal (covey vm rm -f \(name))",
                 resource: ResourceReference("vm", name))
         }
+        let reason: DeletionReason = request.purge ? .purged : .requested
+        if machine.leavesTrash(because: reason), !machine.spec.deleting, !machine.spec.isProtected {
+            var check = TrashCheck(context)
+            check.add(rootDiskOf: machine)
+            try await check.require(or: "add --purge")
+        }
         if request.graceful, !machine.spec.isProtected { _ = try await context.awake(machine) }
         let changed = try await context.repositories.machines.updateSpec(
             machine.metadata.id, requestID: context.requestID(request.requestID), kind: .deleteMachine
         ) { spec in
-            guard spec.markDeleted(because: .requested) else {
+            guard spec.markDeleted(because: reason) else {
                 let name = machine.metadata.name
                 throw CoveyError(
                     .conflict, "vm \(name) is protected against deletion",

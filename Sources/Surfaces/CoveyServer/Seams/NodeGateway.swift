@@ -217,6 +217,9 @@ package protocol NodeGateway: Sendable {
     /// The quarantined and the superseded data.
     func trash(on node: NodeID) async throws -> [Leak]
 
+    /// Why the node's trash could not keep all of some data, for people; nil if it could.
+    func trashObstacle(on node: NodeID, to demand: TrashDemand) async throws -> String?
+
     /// What the node's disk is used for, and what would go if the images `without` did; images by their ids.
     func usage(on node: NodeID, without: Set<ImageID>) async throws -> NodeUsage
 

@@ -62,12 +62,20 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APISer
         let snapshot = try await snapshot(request.tenant, request.name)
         let replicas = try await SnapshotReplication(context: context, original: snapshot).replicas()
         try await context.repositories.snapshots.checkUnused(snapshot, replicas: replicas)
+        let disposal = Disposal(purge: request.purge, discard: request.discard)
+        if disposal == .keep, !replicas.isEmpty, snapshot.leavesTrash {
+            var check = TrashCheck(context)
+            check.add(snapshot)
+            try await check.require(or: "add --purge")
+        }
         for replica in replicas where !replica.spec.deleting {
             _ = try await context.repositories.snapshots.requestRemoval(
-                replica.metadata.id, node: context.settings.node, requestID: context.requestID(""))
+                replica.metadata.id, node: context.settings.node, requestID: context.requestID(""),
+                disposal: max(disposal, .keepIfPossible))
         }
         let changed = try await context.repositories.snapshots.requestRemoval(
-            snapshot.metadata.id, node: context.settings.node, requestID: context.requestID(request.requestID))
+            snapshot.metadata.id, node: context.settings.node, requestID: context.requestID(request.requestID),
+            disposal: disposal)
         return mutation(changed.snapshot, changed.operation)
     }
 
@@ -102,6 +110,7 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APISer
                 node: snapshot.status.node ?? context.settings.node, ttl: claim.ttl, requestID: requestID)
         } else {
             try await context.checkUse(ofVolumes: volumes, [.change, .delete, .use], writes: true, in: tenant)
+            if !request.discard { try await checkTrash(forRevertTo: snapshot) }
             made = try await context.repositories.snapshots.restore(
                 snapshot.metadata.id, cold: request.cold, overwritesVolumes: request.overwriteVolumes,
                 requestID: requestID)
@@ -132,6 +141,19 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APISer
 
     func snapshot(_ tenant: String, _ name: String) async throws -> Snapshot {
         try await context.snapshot(tenant, name)
+    }
+
+    private func checkTrash(forRevertTo snapshot: Snapshot) async throws {
+        let repositories = context.repositories
+        guard let machine = try await ifFound({ try await repositories.machines.get(snapshot.spec.machine.machine) }),
+            [.stopped, .failed].contains(machine.status.phase)
+        else { return }
+        var check = TrashCheck(context)
+        if !machine.isScratch { check.add(rootDiskOf: machine) }
+        for copy in snapshot.status.volumes where machine.spec.volumeIDs.contains(copy.id) {
+            check.add(try await repositories.volumes.get(copy.id), written: copy.allocated)
+        }
+        try await check.require(or: "add --discard")
     }
 
     private func checkVolumes(of machine: VirtualMachine) async throws {

@@ -51,36 +51,6 @@ extension StackService {
         return Covey_V1_Stack(summary)
     }
 
-    func delete(request: Covey_V1_DeleteStackRequest, context call: ServerContext) async throws
-        -> Covey_V1_DeleteStackResponse
-    {
-        let tenant = try Tenant(named: request.tenant)
-        let name = request.name
-        try Names.check(name, kind: "stack")
-        try await context.repositories.nodes.require(.stackForks)
-        var belongings = try await stacks.belongings(of: name, in: tenant)
-        guard try await stacks.record(tenant, name)?.isNeeded == true || !belongings.isEmpty else {
-            throw CoveyError.notFound("stack", name, remedy: "list them with covey stack ls")
-        }
-        if !request.volumes { belongings.volumes = [] }
-        let needs: [(Permission, Bool)] = [
-            (Permission(.service, .delete), !belongings.services.isEmpty),
-            (Permission(.network, .delete), !belongings.networks.isEmpty),
-            (Permission(.volume, .delete), !belongings.volumes.isEmpty),
-        ]
-        for (permission, isNeeded) in needs where isNeeded {
-            try Caller.acting.require(permission, in: tenant, for: "removing stack \(name)")
-        }
-        // A program may write what it has in memory only when it is stopped.
-        let removed = Set(belongings.volumes.map(\.metadata.id))
-        for machine in belongings.machines where !removed.isSuperset(of: machine.spec.volumeIDs) {
-            _ = try await ifFound { try await context.awake(machine) }
-        }
-        try await stacks.requestRemoval(of: name, in: tenant, with: belongings, because: .requested)
-        try await context.waitForRemoval(ofStack: name, in: tenant)
-        return Covey_V1_DeleteStackResponse()
-    }
-
     private func check(_ change: MachineLifeChange, for members: StackMembers) throws {
         if change.idle != .never, let service = members.services.first?.metadata.name {
             throw CoveyError(
@@ -113,23 +83,6 @@ extension Caller {
     func checkExpiry(ofStackIn tenant: Tenant) throws(CoveyError) {
         try checkExpiryChange(in: tenant)
         try require(Permission(.volume, .delete), in: tenant, for: "changing the expiry")
-    }
-}
-
-extension ServiceContext {
-    /// Errors: ``ErrorCode/deadline``, after which the removal continues.
-    func waitForRemoval(ofStack name: String, in tenant: Tenant, within limit: Duration = .seconds(600)) async throws {
-        let stacks = repositories.stacks
-        let clock = StoreClock()
-        let end = clock.elapsed() + limit
-        while clock.elapsed() < end {
-            let listing = try await stacks.list(tenant)
-            guard listing.items.contains(where: { $0.metadata.name == name && $0.spec.removal != nil }) else { return }
-            try await stacks.waitForChange(after: listing.revision, until: end, clock: clock)
-        }
-        throw CoveyError(
-            .deadline, "stack \(name) is still being removed after \(limit.text)",
-            remedy: "that continues by itself; check its nodes with covey cluster status")
     }
 }
 

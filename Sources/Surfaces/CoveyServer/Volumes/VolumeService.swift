@@ -14,6 +14,7 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
             RPC("List", .tenant((.volume, .read)), .get("volumes")),
             RPC("Delete", .tenant((.volume, .delete)), .delete("volumes/{name}")),
             RPC("Resize", .tenant((.volume, .change)), .post("volumes/{name}/resize")),
+            RPC("Protect", .tenant((.volume, .change)), .post("volumes/{name}/protect")),
             RPC("Unprotect", .tenant((.volume, .change), (.volume, .delete)), .post("volumes/{name}/unprotect")),
             RPC("Snapshot", .tenant((.volume, .create), (.volume, .use)), .post("volumes/{name}/snapshot")),
             RPC("Attach", .tenant((.volume, .use), (.vm, .change), (.vm, .use)), .post("volumes/{name}/attach")),
@@ -59,19 +60,23 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
         request: Covey_V1_DeleteVolumeRequest, context call: ServerContext
     ) async throws -> Covey_V1_VolumeMutation {
         let volume = try await volume(request.tenant, request.name)
-        let copies = try await context.repositories.volumes.list().items.filter { copy in
-            copy.spec.source == volume.metadata.id && [.pending, .building].contains(copy.status.state)
-        }
-        if let copy = copies.first {
-            throw CoveyError(
-                .conflict, "volume \(volume.metadata.name) is being copied to \(copy.metadata.name)",
-                remedy: "wait until the copy has finished", resource: ResourceReference("volume", volume.metadata.name))
-        }
-        try await context.repositories.tasks.checkUnused(volume.metadata, kind: "volume")
-        try await context.repositories.services.checkUnused(volume.metadata, kind: "volume")
         let changed = try await context.repositories.volumes.requestRemoval(
-            volume.metadata.id, node: context.settings.node, requestID: context.requestID(request.requestID))
+            volume.metadata.id, disposal: Disposal(purge: request.purge, discard: request.discard),
+            node: context.settings.node, requestID: context.requestID(request.requestID))
         return mutation(changed.volume, changed.operation)
+    }
+
+    package func protect(request: Covey_V1_ProtectVolumeRequest, context call: ServerContext) async throws
+        -> Covey_V1_Volume
+    {
+        let volume = try await volume(request.tenant, request.name)
+        if request.off {
+            try Caller.acting.require(
+                Permission(.volume, .delete), in: try Tenant(named: request.tenant), for: "removing the protection")
+        } else {
+            try await context.repositories.nodes.require(.protectedVolumes)
+        }
+        return Covey_V1_Volume(try await context.repositories.volumes.setProtected(volume.metadata.id, !request.off))
     }
 
     package func resize(

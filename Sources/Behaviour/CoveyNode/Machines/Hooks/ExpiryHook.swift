@@ -4,6 +4,7 @@ internal import CoveyRepositories
 /// Deletes a VM when its TTL expires, and warns beforehand.
 final class ExpiryHook: PreplanHook, PlanHook, ProgressHook, ReconcileHook {
     private static let condition = ConditionType.expiring
+    private static let retryDelay = Duration.seconds(60)
 
     private let vm: MachineContext
     /// Whether the deletion was refused in this turn.
@@ -31,6 +32,7 @@ final class ExpiryHook: PreplanHook, PlanHook, ProgressHook, ReconcileHook {
 
     func expire(_ machine: VirtualMachine) async throws {
         do {
+            try await requireTrash(for: machine)
             try await vm.store.updateSpec { [now = vm.clock.now()] spec in
                 // The TTL may have been extended.
                 guard let instant = spec.expiresAt, now >= instant else { return }
@@ -45,6 +47,17 @@ final class ExpiryHook: PreplanHook, PlanHook, ProgressHook, ReconcileHook {
                 Self.condition, .yes, reason: "Refused", "the TTL has expired, but the VM is kept: \(error.message)",
                 current: machine)
         }
+    }
+
+    /// Errors: ``ErrorCode/conflict`` while the trash cannot keep the root disk.
+    private func requireTrash(for machine: VirtualMachine) async throws {
+        guard machine.spec.isDeletedAtExpiry, !machine.spec.isProtected, machine.leavesTrash(because: .expired)
+        else { return }
+        var demand = TrashDemand(tenant: machine.metadata.tenant)
+        demand.machines = [vm.id]
+        guard let obstacle = try await vm.node.gate.intake.obstacle(to: demand) else { return }
+        vm.alarms.wake(after: Self.retryDelay)
+        throw CoveyError(.conflict, "the trash cannot keep its disk: \(obstacle); covey rm -f deletes it for good")
     }
 
     func reconcile(_ machine: VirtualMachine) async throws {

@@ -90,12 +90,15 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
 
     /// Ends all operations after the VM has been deleted.
     ///
-    /// - Parameter startError: Why a VM that has removed itself did not start.
-    func finishAfterDeletion(startError: CoveyError?) async throws {
+    /// - Parameters:
+    ///   - note: What has become of its root disk.
+    ///   - startError: Why a VM that has removed itself did not start.
+    func finishAfterDeletion(note: String?, startError: CoveyError?) async throws {
         for operation in operations.values.sorted(by: { $0.metadata.id < $1.metadata.id }) {
             let kept = operation.status.state
             try await update(operation) { status in
                 status.state = operation.spec.kind.stateOnceDeleted
+                if operation.spec.kind == .deleteMachine { status.note = note }
                 if let startError, operation.spec.kind == .startMachine, !operation.spec.cancelRequested {
                     status.state = .failed
                     status.error = startError

@@ -29,14 +29,12 @@ final class SnapshotScheduleHook: ReconcileHook {
         let taken = try await snapshots.list(labels: labels).items
             .filter { !$0.spec.deleting && $0.status.state == .ready }
             .sorted { $0.moment < $1.moment }
-        for old in taken.dropLast(schedule.keep) {
-            do { try await snapshots.checkUnused(old) } catch let error as CoveyError where error.code == .conflict {
-                continue
-            }
-            _ = try await snapshots.requestRemoval(
-                old.metadata.id, node: vm.node.id, requestID: "schedule-\(old.metadata.id)", isExpired: true)
-        }
         var left = taken.last.map { schedule.every - now.since($0.moment) } ?? .zero
+        // More snapshots would only fill the disk while the old ones cannot go.
+        if let obstacle = try await expire(taken.dropLast(schedule.keep)) {
+            try await report(obstacle, reason: "TrashFull", machine)
+            left = Self.retryDelay
+        }
         if left <= .zero {
             do {
                 let drivers = run.vmm is any TemplateVMM ? [run.vmm.handle.driver] : []
@@ -52,6 +50,29 @@ final class SnapshotScheduleHook: ReconcileHook {
         }
         due = (schedule, uptime + left)
         vm.alarms.wake(by: uptime + left)
+    }
+
+    /// Requests the removal of those that nothing needs. Returns why one has to wait.
+    private func expire(_ snapshots: some Sequence<Snapshot>) async throws -> CoveyError? {
+        for old in snapshots {
+            var demand = TrashDemand(tenant: old.metadata.tenant)
+            demand.snapshots = [old.metadata.id]
+            do {
+                try await vm.store.snapshots.checkUnused(old)
+                if let obstacle = try await vm.node.gate.intake.obstacle(to: demand) {
+                    let name = old.metadata.name
+                    return CoveyError(
+                        .exhausted,
+                        "the trash cannot keep snapshot \(name): \(obstacle); covey snapshot rm --purge \(name) deletes it"
+                    )
+                }
+                _ = try await vm.store.snapshots.requestRemoval(
+                    old.metadata.id, node: vm.node.id,
+                    requestID: "schedule-\(old.metadata.id)-\(old.metadata.generation)",
+                    isExpired: true)
+            } catch let error as CoveyError where error.code == .conflict || error.code == .notFound { continue }
+        }
+        return nil
     }
 
     func snapshotSucceeded() async throws {

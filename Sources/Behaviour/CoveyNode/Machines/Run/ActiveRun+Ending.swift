@@ -40,7 +40,7 @@ extension ActiveRun {
     func interruptIfDue(for machine: VirtualMachine, clock: NodeClock) {
         let spec = machine.spec
         guard spec.deleting || spec.forceStop && spec.wanted == .stopped,
-            case let mode = spec.ending(machine.status), mode != .graceful
+            case let mode = spec.ending(machine.status, leavesTrash: machine.leavesTrash), mode != .graceful
         else { return }
         spawn {
             do { try await clock.sleep(.seconds(3)) } catch { return }

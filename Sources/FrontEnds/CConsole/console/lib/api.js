@@ -6,7 +6,7 @@ import { session, sessionKey, showsAllTenants } from "./session.js";
 export const LIST_LIMIT = 5000;
 
 /** Routes that belong to no tenant, and refuse the parameter. */
-const WITHOUT_TENANT = /^(session|version|cluster|nodes|tenants|auth\/whoami|audit\/verify|system\/trash)(\/|$)/;
+const WITHOUT_TENANT = /^(session|version|cluster|nodes|tenants|auth\/whoami|audit\/verify)(\/|$)/;
 
 /** Routes on which a repeat with the same `Idempotency-Key` has no second effect. */
 const REPEATABLE =

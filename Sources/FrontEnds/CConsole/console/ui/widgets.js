@@ -13,7 +13,8 @@ const TONES = {
   busy: ["pending", "scheduled", "preparing", "starting", "stopping", "deleting", "building", "queued", "waiting",
     "moving", "restarting"],
   warn: ["paused", "suspended", "cordoned", "unknown", "preempted", "expiring", "egressDenied", "failover", "stays"],
-  bad: ["failed", "silent", "crashed", "startFailed", "imageFailed", "operationFailed", "taskFailed", "unhealthy",
+  bad: ["failed", "silent", "crashed", "startFailed", "imageFailed", "operationFailed", "taskFailed", "trashEvicted",
+    "unhealthy",
     "timedOut", "lost", "denied", "unauthenticated", "joinRefused", "expired"],
 };
 

@@ -46,6 +46,7 @@ export const sections = [
       { view: snapshotsView, key: "s", icon: "M3 8h4l2-3h6l2 3h4v11H3zM9 13a3 3 0 1 0 6 0 3 3 0 1 0-6 0" },
       { view: backupsView, key: "b", icon: "M3 5h18v4H3zM5 9v10h14V9M10 13h4" },
       { view: secretsView, key: "y", icon: "M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3" },
+      { view: trashView, key: "x", icon: "M4 7h16M9 7V4h6v3M6 7l1 13h10l1-13" },
     ],
   },
   {
@@ -53,7 +54,6 @@ export const sections = [
     entries: [
       { view: nodesView, key: "n", icon: "M4 4h16v6H4zM4 14h16v6H4zM7.5 7h1M7.5 17h1" },
       { view: eventsView, key: "e", icon: "M3 12h4l3-7 4 14 3-7h4" },
-      { view: trashView, key: "x", icon: "M4 7h16M9 7V4h6v3M6 7l1 13h10l1-13" },
     ],
   },
   {

@@ -58,7 +58,7 @@ const actions = [
     when: (snapshot) => isReady(snapshot) && sourceVM(snapshot)?.spec.removeWhenStopped === false,
     run: revert,
   },
-  deleteAction("snapshot", "The saved state is deleted for good. VMs restored from it keep running.", { query: WAIT }),
+  deleteAction("snapshot", "It goes to the trash. VMs restored from it keep running.", { query: WAIT }),
 ];
 
 function vmCell(snapshot) {

@@ -88,7 +88,7 @@ const actions = [
     run: (stack) => ask({
       title: `Remove ${stack.name}?`,
       text: "Its VMs, services and networks are deleted. Its backups stay.",
-      fields: [{ name: "volumes", label: "Also delete its volumes", type: "checkbox" }],
+      fields: [{ name: "volumes", label: "Also move its volumes to the trash", type: "checkbox" }],
       submit: "Remove",
       isDestructive: true,
       busyText: "The stack is being removed.",

@@ -79,7 +79,19 @@ const actions = [
       run: (values) => post(path`volumes/${metadata.id}/resize`, values, tenantOf(metadata, WAIT)),
     }),
   },
-  deleteAction("volume", "Its data is deleted for good.", { query: WAIT }),
+  {
+    label: "Protect",
+    needs: ["volume:change"],
+    when: ({ spec }) => !spec.protected,
+    run: ({ metadata }) => post(path`volumes/${metadata.id}/protect`, {}, tenantOf(metadata)),
+  },
+  {
+    label: "Remove protection",
+    needs: ["volume:change", "volume:delete"],
+    when: ({ spec }) => spec.protected,
+    run: ({ metadata }) => post(path`volumes/${metadata.id}/protect`, { off: true }, tenantOf(metadata)),
+  },
+  deleteAction("volume", "It goes to the trash, unless it is anonymous.", { query: WAIT }),
 ];
 
 function attachments(volume) {

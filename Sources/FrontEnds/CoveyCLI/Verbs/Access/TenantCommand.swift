@@ -106,12 +106,17 @@ private struct TenantRemoveCommand: ClientVerb {
 
     @OptionGroup var global: GlobalOptions
 
+    @Flag(name: .shortAndLong, help: "Delete what they have in the trash for good.")
+    var force = false
+
     @Argument(help: "The tenants.")
     var names: [String]
 
     func perform(with client: CoveyClient) async throws -> Int32 {
         try await forEach(names) { name in
-            try await client.tenants.delete(name)
+            for item in try await client.tenants.delete(name, force: force) {
+                Standard.error("covey: lost with tenant \(name): \(item)\n")
+            }
             try global.printed.mutated(["name": name], name: name)
         }
     }

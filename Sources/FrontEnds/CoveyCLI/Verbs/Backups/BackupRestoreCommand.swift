@@ -49,6 +49,9 @@ struct BackupRestoreCommand: ClientVerb {
     @Option(help: "Restore only the volumes, into a replica of this service. Its present ones go to the trash.")
     var service: String?
 
+    @Flag(help: "With --replace or --service: replace volumes also if the trash cannot keep them.")
+    var discard = false
+
     @Option(help: "With --service: the replica's number. Default: that of the VM in the backup, or else 1.")
     var slot: Int?
 
@@ -62,6 +65,7 @@ struct BackupRestoreCommand: ClientVerb {
         let rules: [(isBroken: Bool, message: String)] = [
             (at != nil && stack.name == nil, "--at needs --stack"),
             (replace && !volumesOnly, "--replace needs --volumes-only"),
+            (discard && !replace && service == nil, "--discard needs --replace or --service"),
             (slot != nil && service == nil, "--slot needs --service"),
             (slot ?? 1 < 1, "--slot counts from 1"),
             (
@@ -122,7 +126,8 @@ struct BackupRestoreCommand: ClientVerb {
 
     private func restoreVolumes(_ id: String, _ client: CoveyClient, _ progress: Progress) async throws {
         let restored = try await client.backups.restoreVolumes(
-            id, in: store.name, on: node ?? "", replace: replace, service: service ?? "", slot: slot ?? 0
+            id, in: store.name, on: node ?? "", replace: replace, discard: discard, service: service ?? "",
+            slot: slot ?? 0
         ) { progress.show($0) }
         progress.clear()
         Self.show(restored.notes)

@@ -77,7 +77,8 @@ private struct NodeRemoveCommand: Verb {
     @Flag(
         help: """
             Confirm that the host is off: its HA VMs fail over at once, and its other VMs, volumes and snapshots are \
-            deleted. What is lost is listed. If the host is running, a VM may run twice.
+            deleted. What is lost is listed. If the host is running, a VM may run twice. For a drained node that \
+            sends heartbeats, it gives up what its trash holds.
             """)
     var force = false
 

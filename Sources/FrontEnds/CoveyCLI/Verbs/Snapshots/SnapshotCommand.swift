@@ -110,6 +110,9 @@ struct SnapshotRestoreCommand: ClientVerb {
     @Flag(name: .shortAndLong, help: "Overwrite the snapshot's volumes without asking for confirmation.")
     var force = false
 
+    @Flag(help: "Revert also if the trash cannot keep the disks that are overwritten.")
+    var discard = false
+
     @Option(help: "Maximum time to wait, such as 90s.")
     var timeout: DurationArgument?
 
@@ -137,7 +140,7 @@ struct SnapshotRestoreCommand: ClientVerb {
             where error.code == .denied
         {
             // A revert does not need the permission to read snapshots.
-            return try await client.snapshots.restore(snapshot, cold: cold, overwritesVolumes: force)
+            return try await client.snapshots.restore(snapshot, cold: cold, overwritesVolumes: force, discards: discard)
         }
         let hasVolumes = !found.status.volumes.isEmpty
         let asks = hasVolumes && !force && Standard.isTerminal(STDIN_FILENO)
@@ -146,7 +149,7 @@ struct SnapshotRestoreCommand: ClientVerb {
                 "This overwrites \(found.overwrittenDisks). Revert?", declined: "nothing was reverted")
         }
         let asked = try await client.snapshots.restore(
-            "\(found.metadata.id)", cold: cold, overwritesVolumes: force || asks)
+            "\(found.metadata.id)", cold: cold, overwritesVolumes: force || asks, discards: discard)
         if !asks, !global.quiet, hasVolumes || Standard.isTerminal(STDERR_FILENO) {
             Standard.error("covey: overwriting \(found.overwrittenDisks)\n")
         }
@@ -209,18 +212,19 @@ private struct SnapshotScheduleCommand: ClientVerb {
 /// `covey snapshot rm`.
 private struct SnapshotRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
-        commandName: "rm", abstract: "Delete snapshots. VMs restored from them are not affected.",
+        commandName: "rm", abstract: "Move snapshots to the trash. VMs restored from them are not affected.",
         discussion: "Example: covey snapshot rm before-upgrade", aliases: ["delete"])
 
     @OptionGroup var global: GlobalOptions
+    @OptionGroup var purge: PurgeOption
 
     @Argument(help: "The snapshots.")
     var snapshots: [String]
 
     func perform(with client: CoveyClient) async throws -> Int32 {
         try await forEach(snapshots) { name in
-            let asked = try await client.snapshots.delete(name)
-            try await client.finishShowing(asked.operation, quiet: global.quiet)
+            let asked = try await client.snapshots.delete(name, purge.disposal)
+            try await global.finish(deletion: asked.operation, with: client)
             try global.printed.mutated(asked.subject, name: name)
         }
     }

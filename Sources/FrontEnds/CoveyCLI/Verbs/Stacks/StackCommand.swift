@@ -80,21 +80,24 @@ private struct StackRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Remove a stack or Compose project: its VMs, services, networks and schedule.",
         discussion: """
-            Its backups stay, and so do volumes and networks that other VMs use. The removal continues after Ctrl-C.
+            It removes only what the stack has created. Its backups stay, and so do volumes and networks that others \
+            need. The removal continues after Ctrl-C.
 
             Example: covey stack rm pr42 --volumes
             """, aliases: ["remove"])
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(help: "Also delete the volumes that it has created or declared.")
+    @Flag(help: "Also move the volumes that it has created to the trash.")
     var volumes = false
+
+    @OptionGroup var purge: PurgeOption
 
     @Argument(help: "The stack or Compose project.")
     var name: String
 
     func perform(with client: CoveyClient) async throws {
-        try await client.stacks.delete(name, volumes: volumes)
+        global.show(notes: try await client.stacks.delete(name, volumes: volumes, purge: purge.isSet))
         try global.printed.mutated(["name": name], name: name)
     }
 }

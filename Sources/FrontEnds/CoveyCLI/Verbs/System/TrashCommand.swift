@@ -5,51 +5,25 @@ internal import CoveyModel
 /// `covey trash`.
 struct TrashCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "trash", abstract: "List, restore and delete data that Covey has replaced or quarantined.",
+        commandName: "trash", abstract: "List, restore and delete removed, replaced or quarantined data.",
         discussion: "Example: covey trash ls",
         subcommands: [TrashListCommand.self, TrashRestoreCommand.self, TrashPurgeCommand.self])
 }
 
 /// The nodes whose trash a verb looks at.
 private struct TrashScope: ParsableArguments {
-    @Option(help: "Only this node (default: all).")
-    var node: String?
+    @Option(name: .customLong("node"), help: "Only this node (default: all).")
+    var name: String?
 
-    /// Also returns why some nodes could not be asked.
-    func list(_ client: CoveyClient) async throws -> (entries: [Leak], errors: [CoveyError]) {
-        if let node { return (try await client.system.trash(on: node), []) }
-        var entries: [Leak] = []
-        var errors: [CoveyError] = []
-        for member in try await client.nodes.list() {
-            do { entries += try await client.system.trash(on: member.metadata.name) } catch let error as CoveyError
-                where error.code == .unavailable || error.code == .unsupported
-            { errors.append(error) }
-        }
-        return (entries, errors)
-    }
-
-    /// The node that has an entry.
-    func holder(of id: String, _ client: CoveyClient) async throws -> String {
-        if let node { return node }
-        let (entries, errors) = try await list(client)
-        let nodes = entries.filter { $0.id == id }.compactMap(\.node)
-        guard let first = nodes.first else {
-            throw errors.first ?? CoveyError.notFound("trash entry", id, remedy: "list them: covey trash ls")
-        }
-        guard nodes.count == 1 else {
-            throw CoveyError(
-                .conflict, "\(id) is on the nodes \(nodes.joined(separator: ", "))", remedy: "choose one with --node")
-        }
-        return first
-    }
+    var node: String { name ?? "" }
 }
 
 /// `covey trash ls`.
 private struct TrashListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
-        commandName: "ls", abstract: "List superseded and quarantined data.",
+        commandName: "ls", abstract: "List removed, replaced and quarantined data.",
         discussion: """
-            Superseded data is deleted at EXPIRES, or earlier if space is short. Quarantined data stays until it is purged.
+            An entry is deleted at EXPIRES, or earlier if space is short. Quarantined data stays until it is purged.
 
             Example: covey trash ls
             """, aliases: ["list"])
@@ -58,7 +32,7 @@ private struct TrashListCommand: ClientVerb {
     @OptionGroup var scope: TrashScope
 
     func perform(with client: CoveyClient) async throws -> Int32 {
-        let (entries, errors) = try await scope.list(client)
+        let (entries, errors) = try await client.trash.list(on: scope.node)
         let columns: [Column<Leak>] = [
             Column("ID") { $0.id }, Column("NODE") { $0.node ?? "-" }, Column("WAS") { $0.origin },
             Column("SIZE") { $0.size?.rounded ?? "-" }, Column("EXPIRES") { $0.expiresAt?.inSeconds ?? "never" },
@@ -76,8 +50,10 @@ private struct TrashRestoreCommand: ClientVerb {
         commandName: "restore",
         abstract: "Turn an entry into a stopped VM, a volume, a snapshot, an image or a kernel.",
         discussion: """
-            It creates a new resource on the entry's node, and changes no existing one.
+            It creates a new resource on the entry's node, with the labels that it had.
 
+            Example: covey trash restore pgdata
+            Example: covey trash restore --stack shop
             Example: covey trash restore "$id" --as data-before
             """)
 
@@ -90,13 +66,56 @@ private struct TrashRestoreCommand: ClientVerb {
     @Option(help: ArgumentHelp("Its tenant (default: the one it had).", valueName: "tenant"))
     var into: String?
 
-    @Argument(help: "The entry's ID.")
-    var id: String
+    @Flag(help: "Put a volume in the place of the one that has its name, which goes to the trash.")
+    var replace = false
+
+    @Flag(help: "With --replace: also if the trash cannot keep the present volume.")
+    var discard = false
+
+    @Option(help: "Restore the volumes of this stack or Compose project, each from its newest entry.")
+    var stack: String?
+
+    @Argument(help: "The entry's ID, or the name of what it was for its newest entry.")
+    var id: String?
+
+    func validate() throws {
+        guard (id == nil) != (stack == nil) else { throw ValidationError("specify either an entry or --stack") }
+        if stack != nil, newName != nil { throw ValidationError("--as does not apply to --stack") }
+        if discard, !replace { throw ValidationError("--discard needs --replace") }
+    }
 
     func perform(with client: CoveyClient) async throws {
-        let restored = try await client.system.recoverLeak(
-            id, as: newName, in: into, on: try await scope.holder(of: id, client))
+        if let id { return try await restore(id, on: scope.node, client) }
+        for entry in try await volumes(of: stack ?? "", client) {
+            try await restore(entry.id, on: entry.node ?? "", client)
+        }
+    }
+
+    private func restore(_ id: String, on node: String, _ client: CoveyClient) async throws {
+        let (restored, notes) = try await client.trash.restore(
+            id, as: newName, in: into, on: node, replacing: replace ? Disposal(purge: false, discard: discard) : nil)
+        global.show(notes: notes)
         try global.printed.mutated(restored, name: restored.name)
+    }
+
+    /// Refuses before the first restore if a name is taken.
+    private func volumes(of stack: String, _ client: CoveyClient) async throws -> [Leak] {
+        let (entries, errors) = try await client.trash.list(on: scope.node)
+        if let error = errors.first { throw error }
+        let own = entries.filter { $0.kind == "volume" && $0.stack == stack && !$0.redundant }
+        guard Set(own.map(\.tenant)).count <= 1 else {
+            throw CoveyError(.conflict, "several tenants had a stack \(stack)", remedy: "choose one with --tenant")
+        }
+        let newest = Dictionary(own.map { ($0.formerName ?? $0.id, $0) }) { $0.precedes($1) ? $1 : $0 }
+        guard !newest.isEmpty else {
+            throw CoveyError(.notFound, "the trash has no volume of stack \(stack)", remedy: "see covey trash ls")
+        }
+        let present = replace || into != nil ? [] : try await client.volumes.list().map(\.metadata.name)
+        if let taken = present.first(where: newest.keys.contains) {
+            throw CoveyError(
+                .conflict, "volume \(taken) already exists", remedy: "add --replace, which moves it to the trash")
+        }
+        return newest.sorted { $0.key < $1.key }.map(\.value)
     }
 }
 
@@ -122,14 +141,14 @@ private struct TrashPurgeCommand: ClientVerb {
     func perform(with client: CoveyClient) async throws -> Int32 {
         guard superseded else {
             return try await forEach(ids) { id in
-                try await client.system.purgeLeak(id, on: try await scope.holder(of: id, client))
+                try await client.trash.purge(id, on: scope.node)
                 Standard.output(id + "\n")
             }
         }
-        let (entries, errors) = try await scope.list(client)
+        let (entries, errors) = try await client.trash.list(on: scope.node)
         for entry in entries where entry.expiresAt != nil {
             // It may have expired meanwhile.
-            _ = try await ifFound { try await client.system.purgeLeak(entry.id, on: entry.node ?? "") }
+            _ = try await ifFound { try await client.trash.purge(entry.id, on: entry.node ?? "") }
             Standard.output(entry.id + "\n")
         }
         for error in errors { Standard.error(ErrorText.lines(error)) }

@@ -8,7 +8,8 @@ struct VolumeCommand: AsyncParsableCommand {
         commandName: "volume", abstract: "Manage persistent volumes.", discussion: "Example: covey volume ls",
         subcommands: [
             VolumeListCommand.self, VolumeCreateCommand.self, VolumeAttachCommand.self, VolumeDetachCommand.self,
-            VolumeResizeCommand.self, VolumeUnprotectCommand.self, VolumeSnapshotCommand.self,
+            VolumeResizeCommand.self, VolumeProtectCommand.self, VolumeUnprotectCommand.self,
+            VolumeSnapshotCommand.self,
             VolumeInspectCommand.self,
             VolumeRemoveCommand.self, VolumeExportCommand.self, VolumeImportCommand.self,
         ])
@@ -97,18 +98,23 @@ private struct VolumeInspectCommand: ClientVerb {
 /// `covey volume rm`.
 private struct VolumeRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
-        commandName: "rm", abstract: "Delete volumes and their data.", discussion: "Example: covey volume rm data",
-        aliases: ["delete"])
+        commandName: "rm", abstract: "Move volumes to the trash.",
+        discussion: """
+            If the trash cannot keep a volume, the volume stays. An anonymous volume is deleted at once.
+
+            Example: covey volume rm data
+            """, aliases: ["delete"])
 
     @OptionGroup var global: GlobalOptions
+    @OptionGroup var purge: PurgeOption
 
     @Argument(help: "The volumes.")
     var volumes: [String]
 
     func perform(with client: CoveyClient) async throws -> Int32 {
         try await forEach(volumes) { name in
-            let asked = try await client.volumes.delete(name)
-            try await client.finishShowing(asked.operation, quiet: global.quiet)
+            let asked = try await client.volumes.delete(name, purge.disposal)
+            try await global.finish(deletion: asked.operation, with: client)
             try global.printed.mutated(asked.subject, name: name)
         }
     }

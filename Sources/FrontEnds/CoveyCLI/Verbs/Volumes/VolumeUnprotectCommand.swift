@@ -24,7 +24,10 @@ struct VolumeUnprotectCommand: ClientVerb {
     var volume: String
 
     func validate() throws {
-        guard replica || backups else { throw ValidationError("specify --replica, --backups or both") }
+        guard replica || backups else {
+            throw ValidationError(
+                "specify --replica, --backups or both; to allow deletion, use covey volume protect --off")
+        }
     }
 
     func perform(with client: CoveyClient) async throws {

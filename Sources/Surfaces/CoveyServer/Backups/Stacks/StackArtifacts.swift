@@ -110,7 +110,7 @@ struct StackArtifacts: Sendable {
         let digest = original.status.digest ?? ""
         for attempt in try await repositories.kernels.list(tenant, labels: [RestoredLabel.digest: digest]).items {
             let id = attempt.metadata.id
-            let state = try await source.poll("importing a kernel", within: Self.buildLimit) { [repositories] in
+            let state = try await source.context.poll("importing a kernel", within: Self.buildLimit) { [repositories] in
                 let state = try await ifFound { try await repositories.kernels.get(id) }?.status.state ?? .deleting
                 return state.isAwaited ? nil : state
             }
@@ -132,7 +132,8 @@ struct StackArtifacts: Sendable {
 
     /// The image once it is no longer being built.
     private func settled(_ image: Image) async throws -> Image {
-        try await source.poll("building image \(image.metadata.name)", within: Self.buildLimit) { [repositories] in
+        try await source.context.poll("building image \(image.metadata.name)", within: Self.buildLimit) {
+            [repositories] in
             let current = try await repositories.images.get(image.metadata.id)
             return current.status.state.isAwaited ? nil : current
         }

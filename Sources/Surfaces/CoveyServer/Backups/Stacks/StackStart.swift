@@ -52,7 +52,7 @@ struct StackStart: Sendable {
             try await ServiceAdmission(context: context, tenant: tenant).check(service, after: before)
         }
         let limit = scaled.spec.replacementLimit * count
-        _ = try await plan.archive.source.poll("waiting for its replicas", within: limit) {
+        _ = try await plan.archive.source.context.poll("waiting for its replicas", within: limit) {
             [repositories] () -> Bool? in
             let service = try await repositories.services.get(found.metadata.id)
             guard service.status.observedGeneration >= scaled.metadata.generation else { return nil }

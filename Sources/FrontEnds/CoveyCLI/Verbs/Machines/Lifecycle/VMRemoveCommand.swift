@@ -15,13 +15,15 @@ struct VMRemoveCommand: ClientVerb {
 
     @Flag(help: "Also delete their anonymous volumes.") var volumes = false
 
+    @Flag(help: "Delete a workspace's disk at once, without the trash.") var purge = false
+
     @Argument(help: "The VMs.")
     var vms: [String]
 
     func perform(with client: CoveyClient) async throws -> Int32 {
         try await forEach(vms) { name in
-            let asked = try await client.machines.delete(name, force: force)
-            try await client.finishShowing(asked.operation, quiet: global.quiet)
+            let asked = try await client.machines.delete(name, force: force, purge: purge)
+            try await global.finish(deletion: asked.operation, with: client)
             if volumes { try await client.volumes.deleteAnonymous(of: asked.subject) }
             try global.printed.mutated(asked.subject, name: name)
         }

@@ -1,0 +1,88 @@
+package import CoveyModel
+
+extension Volumes {
+    /// Says who still needs a volume. Every removal asks this.
+    ///
+    /// - Parameters:
+    ///   - reason: Services do not count for a volume that a restore replaces or takes back, since they find theirs by name.
+    ///   - stack: The stack that is removed with it. Only a user who names the volume overrides another stack's file.
+    ///   - machine: A VM that is about to give it up.
+    /// - Throws: ``ErrorCode/conflict``, which names the first that does.
+    package func checkUnneeded(
+        _ volume: Volume, because reason: DeletionReason, by stack: String? = nil, but machine: MachineID? = nil
+    ) async throws {
+        let id = volume.metadata.id
+        let name = volume.metadata.name
+        let tenant = try Tenant(volume.metadata.tenant)
+        try volume.spec.checkReleased(name, but: machine)
+        if let user = try await claimants(of: id).first?.metadata.name {
+            throw Self.needed(
+                name, "is used by vm \(user)", "remove it there first: covey vm set \(user) --no-volume \(name)")
+        }
+        let copies = try await table.list(tenant, mention: "\(id)").items
+        if let copy = copies.first(where: { $0.spec.source == id && $0.status.state.isAwaited }) {
+            throw Self.needed(name, "is being copied to \(copy.metadata.name)", "wait until the copy has finished")
+        }
+        guard reason != .failedCreation else { return }
+        try await Tasks(core: core).checkUnused(volume.metadata, kind: "volume")
+        guard reason != .replaced else { return }
+        try await Services(core: core).checkUnused(volume.metadata, kind: "volume")
+        guard let stack else { return }
+        for other in try await Stacks(core: core).list(tenant).items
+        where other.metadata.name != stack && other.spec.removal == nil && other.spec.declaration.volumes.contains(name)
+        { throw Self.needed(name, "is declared by stack \(other.metadata.name)", "covey volume rm \(name)") }
+    }
+
+    /// Marks a volume as to be deleted, with its operation, in one transaction.
+    /// Errors: those of ``checkUnneeded(_:because:by:but:)``.
+    package func requestRemoval(
+        _ id: VolumeID, because reason: DeletionReason = .requested, disposal: Disposal = .keep,
+        by stack: String? = nil, node: NodeID, requestID: String
+    ) async throws -> (volume: Volume, operation: Operation) {
+        if let volume = try await ifFound({ try await get(id) }), !volume.spec.deleting {
+            try await checkUnneeded(volume, because: reason, by: stack)
+        }
+        return try await request(.deleteVolume, on: id, node: node, requestID: requestID) { name, spec in
+            try spec.checkReleased(name, but: nil)
+            spec.removal = Removal(disposal, after: spec.deleting ? spec.removal : nil)
+            if !spec.deleting { spec.deletionReason = reason.rawValue }
+            spec.deleting = true
+        }
+    }
+
+    /// Takes back the removal that `volume` shows, unless it has been requested again since.
+    package func refuseRemoval(of volume: Volume, because error: CoveyError) async throws {
+        try await table.rewriteSpec(volume.metadata.id) { loaded in
+            guard loaded.record.generation == volume.metadata.generation else { return }
+            loaded.record.spec.deleting = false
+            loaded.record.spec.removal = (volume.spec.removal ?? Removal(.keep)).refused(error, at: core.now())
+        }
+    }
+
+    /// Errors: ``ErrorCode/conflict`` if it is being deleted.
+    package func setProtected(_ id: VolumeID, _ isProtected: Bool) async throws -> Volume {
+        try await table.rewriteSpec(id) { loaded in
+            try Self.refuseDeleting(loaded.record.name, loaded.record.spec)
+            loaded.record.spec.protected = isProtected
+        }
+    }
+
+    fileprivate static func needed(_ name: String, _ fact: String, _ remedy: String) -> CoveyError {
+        CoveyError(.conflict, "volume \(name) \(fact)", remedy: remedy, resource: ResourceReference("volume", name))
+    }
+}
+
+extension VolumeSpec {
+    /// The part of ``Volumes/checkUnneeded(_:because:by:but:)`` that the volume's own record answers.
+    package func checkReleased(_ name: String, but machine: MachineID?) throws(CoveyError) {
+        try checkUnprotected(name)
+        guard let user = attachments.first(where: { $0.machine != machine })?.name else { return }
+        throw Volumes.needed(name, "is attached to vm \(user)", "detach it first: covey volume detach \(name) \(user)")
+    }
+
+    func checkUnprotected(_ name: String) throws(CoveyError) {
+        guard protected else { return }
+        throw Volumes.needed(
+            name, "is protected against deletion", "remove the protection first: covey volume protect --off \(name)")
+    }
+}

@@ -1,0 +1,182 @@
+import CoveyHistories
+import CoveyModel
+import Testing
+
+private let shop = """
+    stack: shop
+    volumes:
+      data: { size: 16M }
+      up: { size: 16M }
+    x-small: &small { image: img, memory: 128M, disk: 32M, node: a }
+    machines:
+      db: { <<: *small, volumes: ["data:/data"] }
+      web: { <<: *small, volumes: ["up:/data"] }
+    """
+
+extension Scenario {
+    /// Runs a command that succeeds, and returns what it says on stderr.
+    fileprivate func notes(_ line: String) async throws -> String {
+        let reply = try await attempt(line)
+        try #require(reply.code == 0, "covey \(line): \(reply.error)")
+        return reply.error
+    }
+
+    /// Runs the command that a note offers for getting data back.
+    fileprivate func undo(by notes: String) async throws {
+        try await covey(String(try #require(notes.firstMatch(of: /covey (trash restore .*)/), "\(notes)").1))
+    }
+
+    fileprivate var trashed: [String] {
+        get async throws { try await trash().compactMap(\.resource).sorted() }
+    }
+
+    /// A volume on host a that has a text, and no VM.
+    fileprivate func createVolume(_ name: String, with text: String, _ options: String = "") async throws {
+        try await covey("volume create \(name) --size 16M \(options)")
+        try await covey("vm create --name writer \(Self.size) --volume \(name):/data img")
+        try await write(text, to: machine("writer"))
+        try await covey("vm rm -f writer")
+    }
+}
+
+// What removals and restores do to data.
+extension HistoryTests {
+    @Test("a removed volume or snapshot comes back with its labels, unless it was purged, and protection refuses")
+    func removalIsUndone() async throws {
+        try await Scenario.with { scenario in
+            try await scenario.createVolume("data", with: "rows", "--label team=blue")
+            try await scenario.covey("volume protect data")
+            #expect(try await scenario.covey("volume rm --purge data", exits: 4).contains("protect --off data"))
+            try await scenario.covey("volume protect --off data")
+            try await scenario.undo(by: scenario.notes("volume rm data"))
+            #expect(try await scenario.volume("data").metadata.labels == ["team": "blue"])
+            #expect(try await scenario.read(volume: "data") == "rows")
+
+            try await scenario.covey("snapshot create read-data saved --label team=red")
+            try await scenario.covey("snapshot rm saved")
+            try await scenario.covey("trash restore saved")
+            #expect(try await scenario.records.snapshots.map(\.metadata.labels) == [["team": "red"]])
+
+            try await scenario.covey("volume create tested --size 16M --label org.testcontainers=true")
+            try await scenario.covey("vm create --name box \(Scenario.size) --ttl 5s --label covey.e2b=true img")
+            try await scenario.covey("vm create --name plain \(Scenario.size) --volume /anonymous img")
+            for line in [
+                "vm rm -f --volumes read-data plain", "snapshot rm --purge saved", "volume rm --purge data",
+                "volume rm tested",
+            ] { #expect(try await !scenario.notes(line).contains("trash")) }
+            try await scenario.until("the sandbox is gone") { $0.machines.isEmpty }
+            #expect(try await scenario.records.volumes.isEmpty)
+            #expect(try await scenario.trashed == [])
+        }
+    }
+
+    @Test("a copy's TTL leaves its volumes in the trash, and spares one that a service needs")
+    func expiryOfCopy() async throws {
+        try await Scenario.with(networks: true) { scenario in
+            try await scenario.apply(shop)
+            try await scenario.covey("stack fork shop --as pr --ttl 1h")
+            try await scenario.write("rehearsed", to: scenario.writer(of: "pr-data"))
+            try await scenario.covey("vm rm -f pr-web")
+            try await scenario.covey("service create --name keeper \(Scenario.size) --replicas 0 --volume pr-up:/d img")
+
+            try scenario.simulated.crowdDisk(of: "a")
+            #expect(try await scenario.covey("stack rm pr --volumes", exits: 7).contains("--purge"))
+            #expect(try await scenario.machine("pr-db").status.phase == .running)
+            try await scenario.covey("stack set pr --ttl 5s")
+            try await scenario.until("the timer waits") { _ in
+                try await scenario.covey("stack ls").contains("the trash cannot keep")
+            }
+            #expect(try await scenario.volume("pr-data").status.state == .ready)
+
+            try await scenario.fleet.apply(.freeDisk, to: "a")
+            try await scenario.until("the copy is gone") { _ in try await !scenario.covey("stack ls -q").contains("pr")
+            }
+            #expect(try await scenario.records.volumes.map(\.metadata.name).sorted() == ["data", "pr-up", "up"])
+            #expect(try await scenario.trashed == ["vm pr-db", "volume pr-data"])
+            try await scenario.covey("trash restore --stack pr")
+            #expect(try await scenario.read(volume: "pr-data") == "rehearsed")
+        }
+    }
+
+    @Test("what the trash cannot keep is neither removed nor overwritten unasked, and an early eviction is an event")
+    func shortDisk() async throws {
+        try await Scenario.with { scenario in
+            try await scenario.covey("volume create data --size 16M")
+            try await scenario.covey("service create --name db \(Scenario.size) --min-ready 0s --volume data:/data img")
+            try await scenario.write("saved", to: scenario.writer(of: "data"))
+            let backup = try await scenario.covey("backup create -q \(scenario.writer(of: "data").metadata.name)")
+            let restore = "backup restore \(backup.dropLast()) --service db"
+            try await scenario.write("live", to: scenario.writer(of: "data"))
+            try await scenario.undo(by: scenario.notes(restore))
+            #expect(try await scenario.read(scenario.writer(of: "data")) == "live")
+
+            try await scenario.createVolume("other", with: "kept")
+            try await scenario.covey("vm create --name brief \(Scenario.size) --node a --label team=blue img")
+            try await scenario.covey("snapshot create brief early")
+            try scenario.simulated.crowdDisk(of: "a")
+            try await scenario.until("the trash is evicted") { _ in try await scenario.trashed.isEmpty }
+            #expect(try await scenario.covey("events --reason trashEvicted").contains("volume data: trash:volume_"))
+
+            try await scenario.covey("vm stop brief")
+            for (line, remedy) in [
+                (restore, "--discard"), ("snapshot restore early", "--discard"), ("volume rm other", "--purge"),
+                ("snapshot rm early", "--purge"),
+            ] { #expect(try await scenario.covey(line, exits: 7).contains(remedy), "\(line)") }
+            #expect(try await scenario.read(scenario.writer(of: "data")) == "live")
+            #expect(try await scenario.read(volume: "other") == "kept")
+            try await scenario.covey("snapshot restore early --discard")
+            #expect(try await scenario.notes("\(restore) --discard").contains("deleted for good"))
+            #expect(try await scenario.read(scenario.writer(of: "data")) == "saved")
+
+            try await scenario.covey("vm set brief --ttl 5s")
+            try await scenario.until("the timer waits") { _ in
+                try await scenario.machine("brief").status.conditions.contains { $0.message.contains("the trash") }
+            }
+            try await scenario.fleet.apply(.freeDisk, to: "a")
+            try await scenario.until("it expires") { _ in try await scenario.trashed == ["vm brief"] }
+            try await scenario.covey("trash restore brief")
+            #expect(try await scenario.machine("brief").metadata.labels == ["team": "blue"])
+        }
+    }
+
+    @Test("a restore from the trash whose host loses its power at any point is whole, or can be repeated")
+    func interruptedRecovery() async throws {
+        try await Scenario.with { scenario in
+            try await scenario.createVolume("data", with: "rows")
+            try await scenario.covey("vm create --name db \(Scenario.size) --node a img")
+            try await scenario.write("root", to: scenario.machine("db"), root: true)
+            for (name, removal) in [("db", "vm set db --ttl 1s"), ("data", "volume rm data")] {
+                var wasCut = true
+                for calls in stride(from: 0, to: 100, by: 3) where wasCut {
+                    try await scenario.covey(removal)
+                    try await scenario.until("it is in the trash") { records in
+                        let names = records.machines.map(\.metadata.name) + records.volumes.map(\.metadata.name)
+                        return !names.contains(name)
+                    }
+                    wasCut = try await scenario.attempt("trash restore \(name)", cutting: "a", after: calls).wasCut
+                    if wasCut { try await scenario.powerOn("a") }
+                    if try await !scenario.trashed.isEmpty { try await scenario.covey("trash restore \(name)") }
+                    #expect(try await scenario.trash().isEmpty, "after \(calls) calls")
+                }
+            }
+            try await scenario.covey("vm start db")
+            #expect(try await scenario.read(scenario.machine("db"), root: true) == "root")
+            #expect(try await scenario.read(volume: "data") == "rows")
+        }
+    }
+
+    @Test("the removal of a node or a tenant names what it would lose in the trash, and needs --force")
+    func ownersOfTrash() async throws {
+        try await Scenario.with { scenario in
+            for line in [
+                "tenant create acme", "volume create ledger --size 16M --node b --tenant acme",
+                "volume rm ledger --tenant acme", "volume create data --size 16M --node c", "volume rm data",
+            ] { try await scenario.covey(line) }
+            #expect(try await scenario.covey("tenant rm acme", exits: 4).contains("volume ledger"))
+            #expect(try await scenario.notes("tenant rm --force acme").contains("volume ledger"))
+            #expect(try await scenario.trashed == ["volume data"])
+            #expect(try await scenario.covey("node rm c", exits: 4).contains("volume data in its trash"))
+            #expect(try await scenario.notes("node rm --force c").contains("volume data"))
+        }
+    }
+}
