@@ -61,7 +61,7 @@ import Testing
             ("run --net=host x", "run x"),
             ("run --net bridge x", "run --network default x"), ("kill -9 a", "kill -s 9 a"),
             ("run --cap-drop ALL --memory-swap -1 --oom-kill-disable -a stdout x", "run x"),
-            ("kill -HUP a", "kill -s HUP a"), ("image prune -af", "image prune -a"),
+            ("kill -HUP a", "kill -s HUP a"),
             ("run -dp localhost:80:80 x", "run -dp 127.0.0.1:80:80 x"),
         ])
     func suggestion(_ typed: String, _ meant: String) {
@@ -155,6 +155,21 @@ import Testing
         #expect(!MachineRun.restarts(machine))
         machine.spec.restart = .always
         #expect(MachineRun.restarts(machine))
+    }
+
+    @Test("without a terminal, no prune deletes anything unless it is forced")
+    func pruneWithoutTerminal() async throws {
+        let commands = [
+            { try VMPruneCommand.parse($0).options },
+            { (words: [String]) in try ImagePruneCommand.parse(words).options },
+        ]
+        for parse in commands {
+            let refusal = await #expect(throws: CoveyError.self) {
+                try await parse([]).confirm(hasTerminal: false) { nil }
+            }
+            #expect(refusal?.code == .invalid && refusal?.remedy?.contains("-f") == true)
+            for flag in ["-f", "--dry-run"] { try await parse([flag]).confirm(hasTerminal: false) { "all" } }
+        }
     }
 
     @Test("prune keeps every stopped VM that is still needed")

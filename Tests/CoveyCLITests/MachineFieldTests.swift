@@ -100,11 +100,17 @@ import Testing
         let declared = try inputs.resolve(
             stack("envFile: e, env: {B: 2}, sshKeys: [k, ssh-rsa BBBB], files: ['f:/etc/f:640'], userData: u"))
         var full = try request(declared)
-        full.files = try await declared.resources[0].machineFiles()
+        full.files = declared.resources[0].contents
         #expect(full.environment == ["A": "secret", "B": "2"])
         #expect(full.sshKeys == ["ssh-ed25519 AAAA", "ssh-rsa BBBB"])
         #expect(full.files.first == MachineFile(path: "/etc/f", mode: 0o640, content: Array("x".utf8)))
-        #expect(try StackPlan(declared, there: [created(full)]).isDone)
+        var state = AppliedStack()
+        state.files["machines/web"] = declared.resources[0].fileStamps
+        #expect(try StackPlan(declared, there: [created(full)], applied: state).isDone)
+        try writeFileAtomically("\(directory)/u", Array("#cloud-config\n# edited\n".utf8))
+        let edited = try inputs.resolve(stack("userData: u"))
+        let step = try StackPlan(edited, there: [created(full)], applied: state, .init(replaces: true)).steps[0]
+        #expect(PlannedStep(step).fields.map(\.to) == ["\(directory)/u (edited)"])
 
         let plan = try StackPlan(declared, there: [created(request(stack("")))], .init(replaces: true))
         let fields = PlannedStep(plan.steps[0]).fields

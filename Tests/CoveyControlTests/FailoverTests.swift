@@ -217,6 +217,36 @@ private struct Fixture {
         }
     }
 
+    @Test("by default a VM waits if its node has seen it outrun its replica, and not because the cluster was down")
+    func defaultAge() async throws {
+        var fixture = try await Fixture()
+        let machines = fixture.repositories.machines
+        try await fixture.repositories.nodes.update(nodeID(3)) { $0.spec.overcommit = Overcommit(cpu: 2, memory: 1) }
+        // Each replica is 15 minutes old. `seen` is how long after it the VM's node last looked at the VM.
+        func add(_ name: String, seen: Int64, afterRun: Int64? = nil) async throws -> MachineID {
+            let id = try await fixture.run(name, on: 3) { $0.replicateMilliseconds = 60_000 }
+            var machine = try await machines.get(id)
+            machine.status.replica = ReplicaStatus(
+                node: nodeID(2), takenAt: Timestamp(milliseconds: 100_000), volumes: [], transferred: ByteCount(1),
+                afterRun: afterRun)
+            machine.reviewReplicaAge(at: Timestamp(milliseconds: 100_000 + seen * 1000))
+            try await machines.updateStatus(id) { [status = machine.status] in $0 = status }
+            return id
+        }
+        let moving = [try await add("outage", seen: 420), try await add("asleep", seen: 900, afterRun: 1)]
+        let behind = try await add("behind", seen: 421)
+        let now = Timestamp(milliseconds: 1_000_000)
+        #expect(
+            try await machines.get(moving[0]).failoverObstacle(at: now, hold: .seconds(600))
+                == .tooOld(limit: .seconds(420)))
+        try await fixture.silence(3)
+        try await fixture.pass(seconds: 20)
+        for id in moving { #expect(try await fixture.node(of: id) == 2) }
+        #expect(try await fixture.node(of: behind) == 3)
+        let reason = try #require(try await machines.get(behind).failoverBlock).message
+        #expect(reason.contains("more than 7m old") && reason.contains("up to 15m1s of writes are lost"), "\(reason)")
+    }
+
     @Test("a replicated VM goes to its replica's node; without a replica, or against a required rule, it waits")
     func constraints() async throws {
         var fixture = try await Fixture()

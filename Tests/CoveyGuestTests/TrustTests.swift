@@ -68,6 +68,39 @@ private func block(_ text: String) -> String { "-----BEGIN CERTIFICATE-----\n\(t
         #expect(try listFolder(store.anchors) == ["mine.pem"])
     }
 
+    @Test("a running VM's new certificates are written to its disk, and a boot repairs those that a power cut has torn")
+    func durable() throws {
+        try write("certs/bundle", a)
+        let trust = trust(try EventLoop())
+        var synced: [String] = []
+        trust.update([b]) { synced.append($0) }
+        let anchor = "\(store.anchors)/\(PEM.name(of: b)).pem"
+        #expect(synced == [store.bundle, anchor, store.anchors])
+
+        try write("certs/bundle", a)
+        try writeFileAtomically(anchor, [])
+        try store.settle([b]) { _ in true }
+        #expect(certificates(store.bundle) == [a, b] && certificates(anchor) == [b])
+    }
+
+    @Test("a copy's new host keys are written to its disk, and so is the removal of the old ones")
+    func hostKeys() throws {
+        let generator = try write("keygen", "#!/bin/sh\nfor key; do :; done; echo new >$key; echo new >$key.pub\n")
+        try #require(chmod(generator, 0o755) == 0)
+        let folder = "\(root)/ssh"
+        func renew() throws -> [String] {
+            var synced: [String] = []
+            try write("ssh/ssh_host_rsa_key", "old")
+            try MachineIdentity.renewHostKeys(in: folder, with: generator, patience: .seconds(60)) { synced.append($0) }
+            return synced
+        }
+        #expect(try renew() == [folder])
+        try write("ssh/sshd_config", "")
+        let synced = try renew()
+        let keys = try listFolder(folder).filter { $0.hasPrefix("ssh_host_") }.map { "\(folder)/\($0)" }
+        #expect(keys.count == 4 && Set(synced) == Set(keys + [folder]) && synced.last == folder)
+    }
+
     @Test("no variable replaces a program's own CAs while there are no others, and a later bundle is used")
     func withoutBundle() throws {
         let loop = try EventLoop()

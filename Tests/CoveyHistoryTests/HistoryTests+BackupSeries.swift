@@ -25,7 +25,7 @@ extension HistoryTests {
             try await scenario.covey("vm set db --ha --replicate 1h")
             try await scenario.until("two backups") { _ in try await scenario.backups().count == 2 }
             let old = try await scenario.machine("db")
-            try await scenario.apply(stack(2))
+            try await scenario.apply(stack(2, ", backupEvery: 1m, backupKeep: 2"))
             let new = try await scenario.machine("db")
             #expect(new.metadata.id != old.metadata.id)
             #expect(new.spec.backups == old.spec.backups)
@@ -33,7 +33,7 @@ extension HistoryTests {
             try await scenario.until("the old ones expire") { _ in
                 try await scenario.backups().map(\.vmID) == [new.metadata.id, new.metadata.id]
             }
-            try await scenario.apply(stack(2, ", backupEvery: none"))
+            try await scenario.apply(stack(2))
             #expect(try await scenario.machine("db").spec.backups == nil)
             #expect(try await scenario.volume("data").status.backups == nil)
         }

@@ -25,8 +25,8 @@ import Testing
         arguments: [
             ("args: a b", "args: b"), ("entrypoint: entry, args: [a, b]", "entrypoint: '', args: [a, b]"),
             ("user: 70", "user: 0"), ("workdir: /srv", "workdir: /"), ("hostname: h", "hostname: i"),
-            ("tmpfs: ['/a:size=1m', /b]", "tmpfs: /b"), ("stopSignal: int", "stopSignal: 15"),
-            ("ulimits: {core: 0, nofile: {soft: 1, hard: 2}}", "ulimits: [core=0]"),
+            ("tmpfs: ['/a:size=1m', /b]", "tmpfs: /c"), ("stopSignal: int", "stopSignal: 15"),
+            ("ulimits: {core: 0, nofile: {soft: 1, hard: 2}}", "ulimits: [core=1]"),
             ("sysctls: [vm.swappiness=1]", "sysctls: {}"), ("noInit: true", "noInit: false"),
         ])
     func plan(_ same: String, _ other: String) throws {

@@ -87,7 +87,7 @@ LONG_SHARDS = {
     "simulation-cluster": r"\.ClusterSimulationTests/",
     "simulation-failover": r"\.FailoverSimulationTests/",
     "simulation-services": r"\.ServicePlannerTests/histories",
-    "simulation-stacks": r"\.HistoryTests/(planIsAction|interrupted|obstructed)",
+    "simulation-stacks": r"\.HistoryTests/(planIsAction|editsEqualFreshApply|interrupted|obstructed)",
     "software": r"\.Long(CloudInit|SSH)Tests/",
     "stack-compose": r"\.LongStackBackupTests/compose",
     "stack-fork": r"\.LongStackForkTests/(stack|compose)|\.ManualTests/stackFork",

@@ -10,10 +10,15 @@ struct FailoverDemands {
     func demand(
         of machine: VirtualMachine, after mark: Fencing.Mark, in view: ClusterView
     ) async throws -> (demand: Demand, view: ClusterView) {
-        if let obstacle = machine.failoverObstacle(at: repositories.now()) {
+        let now = repositories.now()
+        var hold = Duration.zero
+        if let node = machine.status.node { hold = try await repositories.fencing.terms(of: node)?.terms.hold ?? .zero }
+        if let obstacle = machine.failoverObstacle(at: now, hold: hold) {
             guard obstacle.canBeOverridden else { throw CoveyError(.conflict, obstacle.message) }
             guard mark.isConfirmed else {
-                throw CoveyError(.conflict, "\(obstacle.message); covey node rm --force accepts the loss")
+                var message = obstacle.message
+                if case .tooOld = obstacle { message += ", and it would start from \(machine.failoverSource(at: now))" }
+                throw CoveyError(.conflict, "\(message); covey node rm --force accepts the loss")
             }
         }
         let replica = machine.replica?.node

@@ -6,7 +6,7 @@ package struct StackResource: Hashable, Sendable {
     package var kind: StackKind
     /// Its name.
     package var name: String
-    /// What is said of it; what is left out is left alone.
+    /// What is said of it.
     package var fields: [String: StackValue]
     /// The stack that made it; nil for none.
     package var stack: String?
@@ -20,6 +20,28 @@ package struct StackResource: Hashable, Sendable {
     package var hasOldImage = false
     /// Why a VM that should be running has never started.
     package var startError: CoveyError?
+    /// Its `files` and `userData`, by their paths in the guest.
+    package var fileStamps: [String: FileStamp] = [:]
+    /// The declared contents of those.
+    package var contents: [MachineFile] = []
+    /// What an image gives its VMs, by their keys. A VM or a service has those of its image.
+    package var imageValues: [String: StackValue] = [:]
+    /// Whether a VM runs.
+    package var run = Run.down
+    /// The keys whose values a running VM gets only at its next start.
+    package var pendingKeys: [String] = []
+
+    /// What a restart means for a VM.
+    package enum Run: Hashable, Sendable {
+        /// Its next start has all changes.
+        case down
+        /// It was created stopped, and has never run.
+        case unstarted
+        case running
+        case asleep
+        /// It cannot be restarted, for this reason.
+        case held(String)
+    }
 
     /// Puts the parts together.
     package init(
@@ -33,11 +55,14 @@ package struct StackResource: Hashable, Sendable {
         self.revision = revision
     }
 
+    /// `KIND/NAME`.
+    package var id: String { "\(kind.rawValue)/\(name)" }
+
+    /// The items of a list; none for any other value.
+    package func items(_ key: String) -> [String] { if case .list(let items)? = fields[key] { items } else { [] } }
+
     /// The machines that it waits for.
-    package var after: [String] {
-        guard case .list(let names) = fields["after"] else { return [] }
-        return names
-    }
+    package var after: [String] { items("after") }
 }
 
 /// Networks, volumes, images and machines that belong together.

@@ -24,7 +24,10 @@ extension StackField {
 
     static let ofVolumes = [
         StackField("size", .text(), "10G", isRequired: true, about: "Size of the volume. It can only grow.") {
-            ByteCount($0).map { [$0.description] }
+            // The daemon rounds up to whole MiB.
+            ByteCount($0).map {
+                [ByteCount($0.bytes > 1 << 20 ? (($0.bytes - 1) >> 20 &+ 1) &<< 20 : $0.bytes).description]
+            }
         },
         StackField("raw", .flag, "true", isFixed: true, about: "Do not create a file system."), fixedLabels,
     ]

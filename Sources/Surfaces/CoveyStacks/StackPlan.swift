@@ -3,7 +3,9 @@ package import CoveyModel
 /// From what is declared and what is there to what is done.
 package struct StackPlan: Hashable, Sendable {
     /// What is done, in this order.
-    package let steps: [StackStep]
+    package var steps: [StackStep]
+    /// What was last applied, to the resources that still exist.
+    private let last: AppliedValues
 
     /// How far a plan may go.
     package struct Permissions: Hashable, Sendable {
@@ -19,81 +21,84 @@ package struct StackPlan: Hashable, Sendable {
         }
     }
 
-    /// Plans. Errors: ``ErrorCode/conflict`` for what another stack made, and for what cannot be changed where nothing
-    /// may be replaced; ``ErrorCode/invalid`` for a disk or volume that would shrink; ``ErrorCode/notFound`` for a
-    /// service's lost volume, which would be created empty.
-    package init(_ stack: Stack, there: [StackResource], _ permissions: Permissions = Permissions()) throws(CoveyError)
-    {
+    /// Plans. Errors: ``ErrorCode/conflict`` for what another stack made, for what cannot be changed where nothing may
+    /// be replaced, and for what cannot be removed; ``ErrorCode/invalid`` for a disk or volume that would shrink;
+    /// ``ErrorCode/notFound`` for a service's lost volume, which would be created empty.
+    package init(
+        _ stack: Stack, there: [StackResource], applied: AppliedStack = AppliedStack(),
+        _ permissions: Permissions = Permissions()
+    ) throws(CoveyError) {
+        let planner = StackPlanner(stack, there: there, applied: applied, replaces: permissions.replaces)
         var steps: [StackStep] = []
-        for declared in stack.resources {
-            let existing = there.first { $0.kind == declared.kind && $0.name == declared.name }
-            if existing == nil, declared.kind == .volumes,
-                let user = there.first(where: { $0.neededVolumes.contains(declared.name) })
-            {
-                throw CoveyError.volumeIsGone(declared.name, service: user.name)
-            }
-            steps.append(try Self.step(declared, existing, stack.name, permissions))
-        }
+        for declared in stack.resources { steps.append(try planner.step(for: declared)) }
         if permissions.prunes {
+            let declared = Set(stack.resources.map(\.id))
             for kind in StackKind.allCases.reversed() where kind != .images && kind != .volumes {
-                for existing in there where existing.kind == kind && existing.stack == stack.name {
-                    let isDeclared = stack.resources.contains { $0.kind == kind && $0.name == existing.name }
-                    if isDeclared { continue }
+                for existing in there
+                where existing.kind == kind && existing.stack == stack.name && !declared.contains(existing.id) {
+                    try Self.checkRemoval(of: existing, after: steps, among: there)
                     steps.append(StackStep(action: .remove, resource: existing, there: existing, differences: []))
                 }
             }
         }
-        self.steps = steps
+        self.steps = try StackOrder(stack, there: there, isCluster: applied.isCluster).arrange(steps)
+        let present = Set(there.map(\.id))
+        var last = applied.values
+        last.resources = last.resources.filter { present.contains($0.key) }
+        self.last = last
     }
 
     /// Whether all is as declared.
     package var isDone: Bool { steps.allSatisfy { $0.action == .keep } }
 
-    private static func step(
-        _ declared: StackResource, _ existing: StackResource?, _ stack: String, _ permissions: Permissions
-    ) throws(CoveyError) -> StackStep {
-        let what = "\(declared.kind.singular) \(declared.name)"
-        try declared.keepingSchedule(of: existing).checkSchedule()
-        guard let existing else {
-            return StackStep(action: .create, resource: declared, there: nil, differences: [])
-        }
-        if let other = existing.stack, other != stack {
-            throw CoveyError(
-                .conflict, "\(what) belongs to the stack \(other)",
-                remedy: "use another name, or remove it from that stack first")
-        }
-        // That an image is there is all that is asked: what it was made from may have moved on since.
-        if declared.kind == .images {
-            return StackStep(action: .keep, resource: declared, there: existing, differences: [])
-        }
-        let differences = declared.differences(from: existing)
-        for difference in differences { try checkGrowth(difference, of: what) }
-        let fixed = differences.filter(\.isFixed)
-        guard !fixed.isEmpty else {
-            return StackStep(
-                action: differences.isEmpty ? .keep : .change, resource: declared, there: existing,
-                differences: differences)
-        }
-        guard permissions.replaces, declared.kind == .machines else {
-            let fields = fixed.map {
-                "\($0.field) (\($0.from?.shown ?? "none"), declared \($0.to == .unset ? "none" : $0.to.shown))"
+    /// What is to be stored. A resource whose step is not done has the entries of both files, since it may have either.
+    ///
+    /// - Parameter isDone: Whether the resource of a step has got all of its changes.
+    package func applied(where isDone: (StackStep) -> Bool) -> AppliedValues {
+        var values = last
+        for step in steps where !step.isPartial {
+            let id = step.resource.id
+            if step.action == .keep || isDone(step) {
+                values.resources[id] = step.action == .remove ? nil : step.applied
+            } else if step.action != .remove {
+                var keys = step.applied.merging(values.resources[id] ?? [:]) { Set($0 + $1).sorted() }
+                if step.restarts { keys[StackMerge.Mark.restart] = [] }
+                values.resources[id] = keys
             }
-            throw CoveyError(
-                .conflict, "\(what) cannot change its \(fields.joined(separator: ", "))",
-                remedy: declared.kind == .machines
-                    ? "use --replace to recreate it from its image; its root disk will be lost"
-                    : "remove it first, or give it another name")
         }
-        return StackStep(action: .replace, resource: declared, there: existing, differences: differences)
+        return values
     }
 
-    private static func checkGrowth(_ difference: StackStep.Difference, of what: String) throws(CoveyError) {
-        guard ["disk", "size"].contains(difference.field), case .text(let from)? = difference.from,
-            case .text(let to) = difference.to, let old = ByteCount(from), let new = ByteCount(to),
-            new.bytes < old.bytes
-        else { return }
-        throw CoveyError(
-            .invalid, "the \(difference.field) of \(what) is \(from) and cannot shrink to \(to)",
-            remedy: "declare \(from) or more")
+    private static func checkRemoval(of resource: StackResource, after steps: [StackStep], among there: [StackResource])
+        throws(CoveyError)
+    {
+        let name = resource.name
+        if resource.fields["protected"] == .flag(true) {
+            throw CoveyError(
+                .conflict, "vm \(name) is protected against deletion",
+                remedy: "remove the protection first: covey vm protect --off \(name)")
+        }
+        guard resource.kind == .networks else { return }
+        let planned = Set(steps.map(\.resource.id))
+        let remaining =
+            steps.map { ($0.resource.name, $0.outcome) }
+            + there.filter { !planned.contains($0.id) }.map { ($0.name, $0.fields) }
+        for (user, fields) in remaining {
+            guard case .list(let items)? = fields?["networks"],
+                items.contains(where: { NetworkAttachment($0)?.network == name })
+            else { continue }
+            throw CoveyError(
+                .conflict, "network \(name) cannot be pruned, since \(user) is on it",
+                remedy: "declare the network again, or take \(user) off it")
+        }
+    }
+}
+
+extension AppliedValues {
+    /// The same once every VM has had the restart that it was owed.
+    package var withoutRestarts: AppliedValues {
+        var values = self
+        values.resources = resources.mapValues { $0.filter { $0.key != StackMerge.Mark.restart } }
+        return values
     }
 }

@@ -29,6 +29,9 @@ extension StackResource {
         }
         self.init(.images, image.metadata, fields)
         self.fields["labels"] = nil
+        imageValues = Self.values(of: image.status.configuration.healthCheck.map { HealthCheck($0) })
+        imageValues["kernel"] = image.spec.kernel.map { .text($0) }
+        imageValues["disk"] = image.status.size.map { .text(max($0, .defaultRootDisk).description) }
     }
 
     /// What exists, as a stack would declare it.
@@ -46,12 +49,27 @@ extension StackResource {
         let status = machine.status
         if spec.wanted == .running, status.phase == .failed, status.startedAt == nil { startError = status.lastError }
         show(spec.backups)
+        run = Run(of: machine)
+        pendingKeys = machine.awaitingRestart.map { $0 == "environment" ? "env" : String($0.prefix { $0 != "." }) }
+    }
+
+    /// The health keys of a check, or of none.
+    static func values(of check: HealthCheck?) -> [String: StackValue] {
+        let probe = check?.probe ?? HealthCheck.probe(.tcp(port: 1))
+        func time(_ milliseconds: Int64) -> StackValue { .text(Duration.milliseconds(milliseconds).text) }
+        return [
+            "health": .text(check?.probe.action.description ?? "none"), "healthPeriod": time(probe.periodMilliseconds),
+            "healthTimeout": time(probe.timeoutMilliseconds), "healthStartPeriod": time(probe.startPeriodMilliseconds),
+            "healthFailures": .number(Int64(probe.failures)), "healthSuccesses": .number(Int64(probe.successes)),
+            "healthAction": .text((check?.action ?? .tell).rawValue),
+        ]
     }
 
     /// The same for a service.
     package init(_ service: ReplicatedService, entrypoint: [String] = []) {
         self.init(service.template, entrypoint: entrypoint)
         kind = .services
+        run = .down
         fields["replicas"] = .number(Int64(service.spec.replicas))
         fields["minReady"] = .text(service.spec.minReady.text)
         fields["progressDeadline"] = .text(service.spec.progressDeadline.text)
@@ -87,5 +105,26 @@ extension StackResource {
         var fields = fields
         fields["labels"] = .map(labels)
         self.init(kind, metadata.name, fields, stack: stack, revision: metadata.revision)
+    }
+}
+
+extension StackResource.Run {
+    fileprivate init(of machine: VirtualMachine) {
+        let status = machine.status
+        if machine.isDormant {
+            self = .asleep
+        } else if status.phase.holdsNothing, !status.isKept {
+            self = status.runGeneration == 0 && machine.spec.wanted == .stopped ? .unstarted : .down
+        } else if status.phase.holdsNothing {
+            self = .held("it is suspended, and would lose its memory")
+        } else if status.phase == .paused {
+            self = .held("it is paused")
+        } else if status.phase == .unknown {
+            self = .held("its node does not report its state")
+        } else if machine.spec.removeWhenStopped {
+            self = .held("it is deleted when it stops")
+        } else {
+            self = machine.spec.wanted == .running ? .running : .down
+        }
     }
 }

@@ -5,7 +5,7 @@ extension Verb {
 
     /// What replaces a VM and keeps its volumes. A host often loses power in the middle.
     static let replacements: [Verb] = [
-        Verb("apply", 10, "VirtualMachines/Replace") { draw in
+        Verb("apply", 10, "VirtualMachines/Replace", "Stacks/SetApplied") { draw in
             let old = draw.records.machine(Step.stackMachine)
             let volume = try old?.spec.volumes.first?.volume ?? draw.freeVolume()
             let file = """

@@ -66,7 +66,7 @@ extension Verb {
         },
         Verb("vm clone", 8, "VirtualMachines/Clone") { draw in
             let (source, name) = (try draw.machine(.stopped).metadata.name, try draw.newMachine())
-            return try draw.covey("vm clone \(source) \(name)", .creates(name, copying: source))
+            return try draw.covey("vm clone --without-volumes \(source) \(name)", .creates(name, copying: source))
         },
         Verb("snapshot create", 5, "Snapshots/Create") { draw in
             try draw.require(draw.records.snapshots.count < 3)

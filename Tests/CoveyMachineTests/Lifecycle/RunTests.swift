@@ -73,7 +73,8 @@ struct RunTests {
         #expect(machine.status.lastEnd == "programExited")
         #expect(machine.status.pid == nil)
         #expect(try await host.succeed("logs", "kept").text == "hi\n")
-        #expect(try await host.succeed("vm", "prune", "-l", "job=kept").text == "kept\n")
+        #expect(try await host.run("vm", "prune", "-l", "job=kept").code == 2)
+        #expect(try await host.succeed("vm", "prune", "-f", "-l", "job=kept").text == "kept\n")
         #expect(try await host.isGone("kept"))
     }
 

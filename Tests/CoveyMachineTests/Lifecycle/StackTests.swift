@@ -52,12 +52,13 @@ struct StackTests {
         let exported = try await host.succeed("export", "--stack", "shop").text
         #expect(actions(try await apply(exported)) == ["data": "keep", "db": "keep", "web": "keep"], "\(exported)")
 
-        let before = try await host.inspect("web")
+        let first = try await host.inspect("web")
         let changed = try await apply(
             Self.shop.replacing("tier: web", with: "tier: front").replacing("after: [db]", with: "cpus: 2"))
-        #expect(changed.code == 0 && actions(changed)["web"] == "change", "\(changed)")
-        #expect(changed.error.contains("cpus of web will change at its next start"), "\(changed)")
-        #expect(try await host.inspect("web").status.pid == before.status.pid)
+        #expect(changed.code == 0 && actions(changed)["web"] == "restart", "\(changed)")
+        let before = try await host.inspect("web")
+        #expect(before.id == first.id && before.status.pid != first.status.pid)
+        #expect(try await host.succeed("exec", "web", "--", "nproc").text == "2\n")
         #expect(try await host.succeed("vm", "ls", "-l", "tier=front", "-q").lines == ["web"])
 
         let fixed = try await apply(Self.shop.replacing("image: busybox\n    labels", with: "image: other\n    labels"))

@@ -11,7 +11,8 @@ struct FullDiskTests {
         "stack rm": ["app", "--volumes", "--purge"], "vm rm": ["-f", "writer"], "vm prune": ["--force"],
         "volume rm": ["--purge", "data"],
         "image rm": ["copy"],
-        "image prune": [], "network rm": ["lan"], "token rm": ["key"], "role rm": ["few"], "tenant rm": ["team"],
+        "image prune": ["--force"], "network rm": ["lan"], "token rm": ["key"], "role rm": ["few"],
+        "tenant rm": ["team"],
         "secret rm": ["api"], "service rm": ["shop"], "kernel rm": [],
     ]
     /// Deleting verbs that free nothing on a single host's disk.

@@ -143,7 +143,7 @@ struct RegistryTests {
                 "run", "-d", "--name", "keeper", "mine", "--", "busybox", "sleep", "1000")
             let plan = try await host.succeed("image", "prune", "--all", "--dry-run")
             #expect(plan.text.contains(name) && !plan.text.contains("mine"), "\(plan)")
-            let first = try await host.succeed("image", "prune", "--all", "-q")
+            let first = try await host.succeed("image", "prune", "-f", "--all", "-q")
             #expect(first.text == "\(name)\n", "the name goes, the content and its blobs stay: \(first)")
             #expect(try await host.succeed("image", "ls", "-q").text == "mine\n")
             #expect(try listFolder(blobs).count == 3)
@@ -159,11 +159,11 @@ struct RegistryTests {
             )
             #expect(rows.dropFirst().map { $0[1] } == ["1", "3", "1", "0", "1", "0"], "\(usage)")
             try await host.succeed("vm", "rm", "-f", "keeper")
-            let last = try await host.succeed("image", "prune", "--all")
+            let last = try await host.succeed("image", "prune", "-f", "--all")
             #expect(last.text.contains("mine") && last.error.contains("freed"), "\(last)")
             #expect(try listFolder(blobs).isEmpty)
             #expect(try listFolder("\(host.root)/images").filter { $0 != "blobs" && !$0.hasPrefix(".") }.isEmpty)
-            let none = try await host.succeed("image", "prune", "--all")
+            let none = try await host.succeed("image", "prune", "-f", "--all")
             #expect(none.text.isEmpty && none.error.contains("freed 0"), "\(none)")
         }
     }

@@ -87,7 +87,7 @@ struct TwoDaemonsTests {
                 #expect(try await host.succeed("ps", "-q").lines.sorted() == ["a", "b"])
                 #expect(try await host.succeed("ps").text.contains(" NODE "))
                 #expect(try await host.succeed("doctor", "--leaks", "-q").lines.isEmpty)
-                #expect(try await host.succeed("image", "prune", "--all").code == 0)
+                #expect(try await host.succeed("image", "prune", "-f", "--all").code == 0)
                 #expect(try await host.run("image", "rm", "busybox").code == 4)
             }
             let (a, b) = (try await second.inspect("a"), try await first.inspect("b"))

@@ -51,6 +51,7 @@ struct HostAccessTests {
         // No controller runs here, so the removal of `shop` would not end.
         ("Stacks/Delete", .manages("name=other")),
         ("Stacks/List Stacks/Declare Backups/RestoreStack Backups/RestoreVolumes", .unrelated),
+        ("Stacks/GetApplied Stacks/SetApplied Stacks/Check", .unrelated),
         ("Images/Promote Snapshots/Create", .uses(["machine=job&name=copy"])),
         ("Backups/Create Backups/Schedule", .uses(["name=job"])),
         (

@@ -48,6 +48,8 @@ package struct ConditionType: RawRepresentable, Hashable, Codable, Sendable, Exp
     package static let fenced: Self = "Fenceable"
     /// True while an HA VM of a lost node cannot be moved.
     package static let failoverBlocked: Self = "FailoverBlocked"
+    /// True once a VM's node has seen it run for longer than its replica may lag.
+    package static let replicaBehind: Self = "ReplicaBehind"
     /// Whether a failover would start the VM from its replica now, and the replica is being updated.
     package static let replicated: Self = "Replicated"
     /// False while no other node is prepared for an HA VM that is not replicated.

@@ -42,7 +42,16 @@ package struct MachinePatch: Hashable, Sendable {
         func isReplaced(_ file: MachineFile) -> Bool {
             sets(file.path.hasPrefix(HostFile.seedDirectory) ? .userData : .files)
         }
-        request.files = request.files.filter { !isReplaced($0) } + files.filter(isReplaced)
+        // A client cannot read a file back, so it keeps one by listing it without contents.
+        var listed: Set<String> = []
+        if case .list(let items)? = values[MachineField.files.key.name] {
+            listed = Set(items.compactMap { HostFile($0)?.target })
+        }
+        let given = files.filter { isReplaced($0) || listed.contains($0.path) }
+        let kept = request.files.filter { old in
+            !given.contains { $0.path == old.path } && (!isReplaced(old) || listed.contains(old.path))
+        }
+        request.files = kept + given
         if var change = request.imageHealth {
             // A stack may set healthAction for a VM that has no health check.
             if request.health == nil, change.action == nil { change.then = nil }

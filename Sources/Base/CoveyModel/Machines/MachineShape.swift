@@ -48,7 +48,7 @@ package struct MachineShape: Hashable, Codable, Sendable {
     }
 
     /// FNV-1a over sorted names and values: 16 hex digits.
-    static func digest(_ environment: [String: String]) -> String {
+    package static func digest(_ environment: [String: String]) -> String {
         var hash: UInt64 = 0xcbf2_9ce4_8422_2325
         for (name, value) in environment.sorted(by: { $0.key < $1.key }) {
             for byte in Array(name.utf8) + [0] + Array(value.utf8) + [0] {

@@ -20,7 +20,7 @@ extension PublishedPort {
 
 extension [PublishedPort] {
     /// The declared ports that none of these satisfies, and those of these that are not declared.
-    func compared(to declared: [PublishedPort]) -> (missing: [PublishedPort], extra: [PublishedPort]) {
+    package func compared(to declared: [PublishedPort]) -> (missing: [PublishedPort], extra: [PublishedPort]) {
         var (missing, extra) = ([PublishedPort](), self)
         for port in declared.filter({ $0.hostPort != 0 }) + declared.filter({ $0.hostPort == 0 }) {
             if let index = extra.firstIndex(where: { $0.satisfies(port) }) {

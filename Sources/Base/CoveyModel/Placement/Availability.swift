@@ -56,8 +56,12 @@ extension MachineSpec {
     /// How often its disks are copied to another node.
     package var replicationInterval: Duration? { placement?.replicateMilliseconds.map { .milliseconds($0) } }
 
-    /// The age of its replica beyond which it does not fail over; nil is any.
+    /// The limit on its replica's age that its owner has chosen.
     package var maxReplicaAge: Duration? { placement?.maxReplicaAgeMilliseconds.map { .milliseconds($0) } }
+
+    /// The most time whose writes an automatic failover may lose; nil without replication. The default allows for one
+    /// round that fails, and for a slow one after it.
+    package var replicaAgeLimit: Duration? { maxReplicaAge ?? replicationInterval.map { $0 * 2 + .seconds(300) } }
 
     /// The volumes that move with it.
     package var volumeIDs: [VolumeID] { volumes.compactMap(\.volumeID) }

@@ -4,7 +4,7 @@ package struct AvailabilityChange: Hashable, Sendable, CustomStringConvertible {
     package var onPartition: PartitionPolicy?
     /// How often it is replicated. Zero ends that, and removes the limit on the replica's age.
     package var replicate: Duration?
-    /// The age of its replica beyond which it does not fail over; zero is any.
+    /// The age of its replica beyond which it does not fail over; zero is the default.
     package var maxReplicaAge: Duration?
 
     /// A change of nothing.

@@ -4,7 +4,7 @@ package enum FailoverObstacle: Hashable, Sendable {
     case incomplete
     /// Its replica lacks writes that were not lost in a crash.
     case outdated
-    /// Its replica is older than ``MachineSpec/maxReplicaAge``.
+    /// Its replica is older than ``MachineSpec/replicaAgeLimit``.
     case tooOld(limit: Duration)
     /// It is not replicated, and its host was shut down in order with its only disk.
     case shutDown
@@ -57,7 +57,9 @@ extension VirtualMachine {
     }
 
     /// What keeps this HA VM from failing over, apart from the state of the other nodes. Nothing else decides that.
-    package func failoverObstacle(at now: Timestamp) -> FailoverObstacle? {
+    ///
+    /// - Parameter hold: How long its node may have let it run without contact with the store.
+    package func failoverObstacle(at now: Timestamp, hold: Duration = .zero) -> FailoverObstacle? {
         if spec.replicationInterval == nil, spec.volumes.isEmpty { return spec.hold == nil ? nil : .shutDown }
         guard let replica, Set(spec.volumeIDs).isSubset(of: replica.volumes) else { return .incomplete }
         if hasFinalReplica { return nil }
@@ -65,8 +67,24 @@ extension VirtualMachine {
         let isReplaced = spec.service?.departure != nil && !(replica.inherited && replica.outdated)
         let isStopped = spec.wanted == .stopped && !spec.sleeps
         if spec.hold != nil || !isReplaced && (replica.outdated || isStopped) { return .outdated }
-        guard let limit = spec.maxReplicaAge, let lag = replicaLag(at: now), lag > limit else { return nil }
-        return .tooOld(limit: limit)
+        guard let limit = spec.replicaAgeLimit, let lag = replicaLag(at: now), lag > limit else { return nil }
+        // A fenced VM writes nothing, however long the cluster takes to act. So the default limit counts only the time
+        // for which its node has seen it run, or has had leave to run it unseen.
+        let hasRun =
+            status.conditions.contains { $0.type == .replicaBehind }
+            || hold + (spec.replicationInterval ?? .zero) > limit
+        return hasRun || spec.maxReplicaAge != nil ? .tooOld(limit: limit) : nil
+    }
+
+    /// Sets or clears ``ConditionType/replicaBehind``. Only the VM's own node knows that it still runs.
+    package mutating func reviewReplicaAge(at now: Timestamp) {
+        guard let limit = spec.replicaAgeLimit, let lag = replicaLag(at: now), lag > limit else {
+            return status.conditions.clear(.replicaBehind)
+        }
+        status.conditions.set(
+            Condition(
+                type: .replicaBehind, state: .yes, reason: "TooOld",
+                message: "its replica lacks more than \(limit.text) of writes, so it would not fail over", since: now))
     }
 
     /// What a failover would start it from, and what that loses: `its replica of …: up to 42s of writes are lost`.

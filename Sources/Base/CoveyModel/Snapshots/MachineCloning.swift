@@ -57,6 +57,18 @@ package struct MachineClone: Hashable, Sendable {
         self.left = left
     }
 
+    /// Errors: ``ErrorCode/unsupported`` if a clone would lack data that the VM keeps in a volume.
+    package static func requireNoWritableVolume(of source: VirtualMachine) throws(CoveyError) {
+        guard let volume = source.spec.declaredVolumes.first(where: { !$0.readOnly && !$0.leaving })?.volume else {
+            return
+        }
+        let name = source.metadata.name
+        throw CoveyError(
+            .unsupported, "vm \(name) writes to volume \(volume), which its clone would lack",
+            remedy: "add --without-volumes, and attach a copy to the clone: covey volume snapshot \(volume) COPY",
+            resource: ResourceReference("vm", name))
+    }
+
     /// Errors: ``ErrorCode/conflict`` where the machine's disk is in use or on its way out.
     package static func check(_ source: VirtualMachine) throws(CoveyError) {
         let name = source.metadata.name

@@ -58,6 +58,7 @@ package struct StackNames: Sendable {
         var declaration = StackDeclaration()
         for (workload, after) in old.workloads { declaration.workloads[name(workload)] = after.map(name) }
         declaration.volumes = old.volumes.map(volume)
+        declaration.applied = old.applied?.renamed(self, isFork: false)
         return declaration
     }
 }

@@ -43,6 +43,8 @@ package struct StackDeclaration: Hashable, Codable, Sendable {
     /// The VMs and services, each with those that must be ready before it starts.
     package var workloads: [String: [String]] = [:]
     package var volumes: [String] = []
+    /// Nil if this release has not applied a file to the stack.
+    package var applied: AppliedValues?
 
     package init() {}
 

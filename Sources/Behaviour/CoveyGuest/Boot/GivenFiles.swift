@@ -4,11 +4,11 @@ internal import Glibc
 
 /// Files that the machine's user gave it.
 enum GivenFiles {
-    /// Writes them, each whole or not at all, as root's. Links in a path lead where they lead in the machine.
+    /// Writes them, each whole or not at all, as root's, and onto the disk. Links in a path lead where they lead in the machine.
     static func write(_ files: [MachineFile]) throws(CoveyError) {
         for file in files {
             do throws(SystemError) {
-                try makeFolder(parentFolder(file.path), mode: 0o755)
+                try FileWriter.makeDurableFolder(parentFolder(file.path))
                 try writeFileAtomically(file.path, file.content ?? [], mode: file.mode)
             } catch {
                 throw CoveyError(

@@ -5,16 +5,19 @@ internal import Glibc
 
 /// What tells a machine from the one whose disk its own was copied from. Source: machine-id(5), sshd(8).
 enum MachineIdentity {
-    private static let keyFolder = "/etc/ssh"
-    private static let generator = "/usr/bin/ssh-keygen"
+    private static let seed = "/var/lib/systemd/random-seed"
 
     /// Gives the root file system a machine id and host keys of its own, where it has any, before anything of the image's
-    /// runs, or goes on. A repeat after a crash in the middle does the same again.
+    /// runs, or goes on. A repeat after a crash in the middle does the same again. All is on the disk when it returns,
+    /// since no later boot renews it.
     /// Errors: what could not be written, or took longer than `patience`; nothing of the image's may run then.
     static func renew(_ id: String, patience: Duration = .seconds(60)) throws(CoveyError) {
         do throws(SystemError) {
             try renewHostKeys(patience: patience)
-            try removeFile("/var/lib/systemd/random-seed")
+            if fileExists(seed) {
+                try removeFile(seed)
+                try FileWriter.sync(parentFolder(seed))
+            }
             try renewTransientID(id)
             for path in ["/var/lib/dbus/machine-id", "/etc/machine-id"] { try renewMachineID(path, id) }
         } catch {
@@ -40,14 +43,21 @@ enum MachineIdentity {
 
     /// Removes all host keys that the image's own server would show, and makes those anew that are made in a moment where
     /// it has a server.
-    private static func renewHostKeys(patience: Duration) throws(SystemError) {
+    static func renewHostKeys(
+        in keyFolder: String = "/etc/ssh", with generator: String = "/usr/bin/ssh-keygen", patience: Duration,
+        sync: (String) throws(SystemError) -> Void = { path throws(SystemError) in try FileWriter.sync(path) }
+    ) throws(SystemError) {
         let names = ((try? listFolder(keyFolder)) ?? []).filter { $0.hasPrefix("ssh_host_") }
         for name in names where name.hasSuffix("_key") || name.hasSuffix("_key.pub") || name.hasSuffix("_key-cert.pub")
         {
             try removeFile("\(keyFolder)/\(name)")
         }
         // Of a repeat the old keys may be gone already: whoever has a server has keys.
-        guard fileExists("\(keyFolder)/sshd_config"), access(generator, X_OK) == 0 else { return }
+        guard fileExists("\(keyFolder)/sshd_config"), access(generator, X_OK) == 0 else {
+            if !names.isEmpty { try sync(keyFolder) }
+            return
+        }
+        var written: [String] = []
         for type in ["ed25519", "ecdsa"] {
             let key = "\(keyFolder)/ssh_host_\(type)_key"
             let plan = SpawnPlan(
@@ -55,17 +65,22 @@ enum MachineIdentity {
                     generator, "-q", "-t", type, "-N", "", "-C", "root", "-f", key,
                 ], environment: ["PATH=\(defaultSearchPath)", "HOME=/root"], rights: .inherited)
             let child = try plan.start()
-            if try !hasSucceeded(child.pid, patience: patience) {
+            if try !hasSucceeded(child.pid, generator, patience: patience) {
                 agentLog("cannot generate a host key of type \(type)")
             } else {
                 // The agent makes nothing that others may read; this half is for everybody.
                 try check("chmod", key) { chmod("\(key).pub", 0o644) }
+                written += [key, "\(key).pub"]
             }
         }
+        // Not the whole file system, since a fork would wait for all that its source has left unwritten.
+        for path in written + [keyFolder] { try sync(path) }
     }
 
     /// Waits for a child. Errors: `ETIMEDOUT` where it takes too long; it is ended then.
-    private static func hasSucceeded(_ child: Int32, patience: Duration) throws(SystemError) -> Bool {
+    private static func hasSucceeded(_ child: Int32, _ generator: String, patience: Duration) throws(SystemError)
+        -> Bool
+    {
         var code: Int32 = 0
         var signal: Int32 = 0
         var watch = StallWatch(limit: patience)

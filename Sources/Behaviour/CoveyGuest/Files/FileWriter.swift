@@ -17,6 +17,14 @@ struct FileWriter {
         try Self.sync(path, parentFolder(path))
     }
 
+    /// Creates a directory of root's with its parents, and writes the new ones to their disk.
+    static func makeDurableFolder(_ path: String) throws(SystemError) {
+        guard !fileExists(path) else { return }
+        try makeDurableFolder(parentFolder(path))
+        try makeFolder(path, mode: 0o755)
+        try sync(parentFolder(path))
+    }
+
     /// Writes files or directories to their disk.
     static func sync(_ paths: String...) throws(SystemError) {
         for path in paths {

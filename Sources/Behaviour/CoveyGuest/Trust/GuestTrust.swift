@@ -53,9 +53,16 @@ package final class GuestTrust {
     /// The same, but only when a process is prepared.
     func installLater(_ texts: [String]) { pending = texts }
 
-    /// The same in a running VM, where none means no change.
-    func update(_ texts: [String]) {
-        if !texts.isEmpty, texts.flatMap({ PEM.certificates(in: Array($0.utf8)) }) != certificates { install(texts) }
+    /// The same in a running VM, where none means no change. They are on its disk when this returns.
+    func update(
+        _ texts: [String],
+        sync: (String) throws(SystemError) -> Void = { path throws(SystemError) in try FileWriter.sync(path) }
+    ) {
+        guard !texts.isEmpty, texts.flatMap({ PEM.certificates(in: Array($0.utf8)) }) != certificates else { return }
+        install(texts)
+        for path in findStore()?.paths ?? [] where isOwn(path) {
+            attempt { () throws(SystemError) in try sync(path) }
+        }
     }
 
     /// Keeps the host's CAs if the image has none.

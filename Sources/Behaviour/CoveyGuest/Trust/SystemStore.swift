@@ -38,6 +38,9 @@ struct SystemStore: Equatable {
         return names.reduce(into: [:]) { $0[$1] = PEM.certificates(in: TrustFile.read("\(anchors)/\($1)")) }
     }
 
+    /// The files and directories that ``settle(_:isOwn:)`` writes.
+    var paths: [String] { [bundle] + installed.keys.sorted().map { "\(anchors)/\($0)" } + [anchors] }
+
     /// Makes it have these, and none that Covey has added before. A bundle that is mounted stays as it is.
     ///
     /// - Returns: Whether Covey had added any before.

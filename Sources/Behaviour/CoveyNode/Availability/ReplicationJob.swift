@@ -224,7 +224,8 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
             current.reviewReplica(isClosed: isClosed, target: target, error: error, shortage: shortage, at: now)
             status = current.status
         }
-        if let limit = machine.spec.maxReplicaAge, let lag = machine.replicaLag(at: now), vm.run != nil, lag <= limit {
+        if let limit = machine.spec.replicaAgeLimit, let lag = machine.replicaLag(at: now), vm.run != nil, lag <= limit
+        {
             vm.alarms.wake(by: vm.clock.uptime() + limit - lag + .seconds(1))
         }
         var status = machine.status
@@ -245,6 +246,7 @@ extension VirtualMachine {
         isClosed: Bool, target: NodeID?, error: CoveyError?, shortage: CoveyError? = nil, at now: Timestamp
     ) {
         if !spec.isHighlyAvailable { status.standby = nil }
+        reviewReplicaAge(at: now)
         let replicates = spec.replicationInterval != nil
         if spec.isHighlyAvailable, !replicates, !isClosed, error != nil || status.standby == nil {
             let message = "no other node is prepared for it" + (error.map { ": \($0.message)" } ?? " yet")

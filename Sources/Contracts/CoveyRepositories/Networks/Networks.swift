@@ -53,17 +53,41 @@ package struct Networks: ResourceRepository {
         return try await make(tenant, request, avoiding: routed, nil) { try await table.load($0).resource }
     }
 
+    /// What a network would be if it were created after others that are only planned. Errors: those of a creation.
+    package func plan(
+        _ tenant: Tenant, _ request: NetworkRequest, after planned: [String: NetworkSpec],
+        avoiding routed: [AddressBlock]
+    ) async throws -> NetworkSpec {
+        try Self.check(name: request.name)
+        let entries = try await core.store.get(all: [
+            KeySpace.name(.network, "\(tenant)", request.name), KeySpace.blocks,
+        ])
+        .entries
+        guard entries[0] == nil else { throw table.nameTaken(request.name) }
+        var blocks = try read(entries[1])
+        for (name, spec) in planned.sorted(by: { $0.key < $1.key }) {
+            blocks.networks.append(
+                BlocksRecord.Entry(
+                    network: core.ids.next(Network.self), tenant: "\(tenant)", name: name, block: spec.block,
+                    block6: spec.block6))
+        }
+        return try choose(request, for: "\(tenant)", among: blocks, avoiding: routed)
+    }
+
+    private static func check(name: String) throws(CoveyError) {
+        try Names.check(name, kind: "network")
+        guard name == noneName else { return }
+        throw CoveyError(
+            .invalid, "the network name \(noneName) is reserved", remedy: "choose another name",
+            resource: ResourceReference("network", name))
+    }
+
     /// - Parameter taken: What the result is where the name is taken, by the id of the network that has it.
     private func make(
         _ tenant: Tenant, _ request: NetworkRequest, avoiding routed: [AddressBlock], _ repeatable: Request?,
         taken: (NetworkID) async throws -> Network
     ) async throws -> Network {
-        try Names.check(request.name, kind: "network")
-        guard request.name != Networks.noneName else {
-            throw CoveyError(
-                .invalid, "the network name \(Networks.noneName) is reserved", remedy: "choose another name",
-                resource: ResourceReference("network", request.name))
-        }
+        try Self.check(name: request.name)
         let metadata = Metadata(
             id: core.ids.next(Network.self), name: request.name, tenant: tenant.description, labels: request.labels,
             createdAt: core.now())

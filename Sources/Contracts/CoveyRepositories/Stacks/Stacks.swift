@@ -70,7 +70,8 @@ package struct Stacks: ResourceRepository {
         try await core.store.changed(KeySpace.resources(.stack, nil), after: revision, until: time, clock: clock)
     }
 
-    /// Removes the records of stacks that have no members, no schedule, no TTL and nothing unfinished.
+    /// Removes the records of stacks that have no members, no schedule, no TTL and nothing unfinished. What was
+    /// applied to a network stays as long as the network.
     package func sweep() async throws {
         let idle = try await list().items.filter {
             $0.spec.backups == nil && $0.spec.restore == nil && $0.spec.fork?.expiresAt == nil && $0.unfinished == nil
@@ -78,6 +79,13 @@ package struct Stacks: ResourceRepository {
         for tenant in Set(idle.map(\.metadata.tenant)) {
             for case (let members, let record?) in try await survey(Tenant(tenant))
             where members.isEmpty && idle.contains(record) {
+                if record.spec.declaration.applied != nil, !members.networks.isEmpty {
+                    // A later VM with a name from the file is no member.
+                    try await change(Tenant(tenant), members.name) { current in
+                        if current.spec == record.spec { current.spec.declaration.workloads = [:] }
+                    }
+                    continue
+                }
                 do {
                     try await table.remove(record.metadata.id) { loaded, _ in
                         if loaded.resource != record { throw CoveyError(.conflict, "the stack has changed") }

@@ -25,10 +25,15 @@ extension Tenants {
     }
 
     /// Refuses VMs that do not fit in the quota in the place of others. Errors: ``ErrorCode/exhausted``.
-    package func checkRoom(for added: [MachineSpec], replacing removed: [MachineSpec], in tenant: Tenant) async throws {
+    ///
+    /// - Parameter other: What is added beside VMs.
+    package func checkRoom(
+        for added: [MachineSpec], replacing removed: [MachineSpec], and other: Amounts = [:], in tenant: Tenant
+    ) async throws {
         let limits = try await quota(of: "\(tenant)")
         guard !limits.values.isEmpty else { return }
         var check = QuotaCheck("\(tenant)", quota: limits)
+        check.note(from: ChargedKey.Charge(), to: ChargedKey.Charge(amounts: other))
         for spec in added { check.note(from: ChargedKey.Charge(), to: ChargedKey.Charge(spec)) }
         for spec in removed { check.note(from: ChargedKey.Charge(spec), to: ChargedKey.Charge()) }
         if let refusal = check.refusal(usage: try await get(tenant).status.usage, onNode: 0) { throw refusal }

@@ -78,8 +78,7 @@ enum DockerOptions {
             return Replacement(words: ["-o", "json"], note: "there are no templates; select fields with jq")
         case ("-i", "import"), ("--input", "import"): return Replacement(words: [value])
         case ("--no-trunc", _): return Replacement(words: ["-o", "yaml"], takesValue: false)
-        case ("-a", "ls"), ("--all", "ls"), ("-a", "stats"), ("--all", "stats"), ("-f", "prune"), ("--force", "prune"),
-            ("-f", "rm"), ("--force", "rm"):
+        case ("-a", "ls"), ("--all", "ls"), ("-a", "stats"), ("--all", "stats"), ("-f", "rm"), ("--force", "rm"):
             return Replacement(words: [], takesValue: false)
         case ("--init", _): return Replacement(words: [], takesValue: false, note: "an init is the default")
         case ("--privileged", _), ("--cap-add", _):

@@ -11,6 +11,7 @@ extension CoveyClient {
         func workload(_ spec: MachineSpec, _ make: (_ entrypoint: [String]) -> StackResource) -> StackResource {
             let image = images.first { $0.metadata.id == spec.imageID }
             var resource = make(image?.status.configuration.entrypoint ?? [])
+            resource.imageValues = image.map { StackResource($0).imageValues } ?? [:]
             resource.hasOldImage = images.contains {
                 $0.metadata.name == spec.image && $0.contentKey != image?.contentKey
             }

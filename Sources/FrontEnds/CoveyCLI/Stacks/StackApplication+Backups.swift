@@ -22,18 +22,10 @@ extension StackApplication {
 
     /// Tells the daemon which VMs, services and volumes a backup of the stack has, and in which order they start.
     func declare(_ file: Stack) async throws {
-        var declaration = StackDeclaration()
-        for resource in file.resources {
-            switch resource.kind {
-            case .machines, .services: declaration.workloads[resource.name] = resource.after
-            case .volumes: declaration.volumes.append(resource.name)
-            case .networks, .images: break
-            }
-        }
-        do { try await client.stacks.declare(stack, declaration) } catch let error as CoveyError
-            where [.denied, .unsupported, .notFound].contains(error.code)
+        do { try await client.stacks.declare(stack, StackDeclaration(file)) } catch let error as CoveyError
+            where [.denied, .notFound].contains(error.code)
         {
-            // Its backups then have what carries its label. A role or a cluster that cannot make them can still apply.
+            // Its backups then have what carries its label. A role that cannot make them can still apply.
         }
     }
 
@@ -56,6 +48,19 @@ extension StackApplication {
                 service: resource.name, in: store ?? "", every: every, keep: keep ?? 0)
         } else {
             _ = try await client.backups.schedule(resource.name, in: store ?? "", every: every, keep: keep ?? 0)
+        }
+    }
+}
+
+extension StackDeclaration {
+    init(_ file: Stack) {
+        self.init()
+        for resource in file.resources {
+            switch resource.kind {
+            case .machines, .services: workloads[resource.name] = resource.after
+            case .volumes: volumes.append(resource.name)
+            case .networks, .images: break
+            }
         }
     }
 }

@@ -12,12 +12,17 @@ extension StackApplication {
         try await finish(created)
     }
 
-    func changeService(_ step: StackStep, dryRun: Bool) async throws {
+    /// Returns the service as it is, or would be, after the change.
+    @discardableResult
+    func changeService(_ step: StackStep, dryRun: Bool) async throws -> ReplicatedService {
         var change = ServiceChange()
         change.settings = step.changedSettings
         if step.replacesMachines { change.patch = try await patch(for: step, dryRun: dryRun) }
+        // Labels are no part of the template, so the present replicas would keep theirs.
+        change.force = step.differences.contains { $0.field == "labels" }
         let updated = try await client.services.update(step.resource.name, change, dryRun: dryRun)
         if !dryRun { try await finish(updated) }
+        return updated
     }
 
     /// Waits until a service that was not changed runs. Errors: it is stalled.

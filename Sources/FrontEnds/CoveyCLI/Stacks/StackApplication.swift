@@ -4,38 +4,44 @@ internal import CoveyStacks
 
 /// Carries a plan out, step by step; what is done when a step fails stays done, and the next run goes on from there.
 struct StackApplication: Sendable {
-    private static let defaultNetwork = "default"
-
     let stack: String
     let client: CoveyClient
     let quiet: Bool
-    /// What the plan creates, which the daemon does not know in a dry run.
-    let planned: [StackResource]
+    let plan: StackPlan
+    /// The ids of what the plan creates, which the daemon does not know in a dry run.
+    private let planned: Set<String>
 
-    /// Has the daemon check every change of an existing VM or service before the first is made.
-    ///
-    /// - Parameter pulls: Whether a missing image is pulled for that.
-    func check(_ plan: StackPlan, pulls: Bool) async throws {
-        var problems: [CoveyError] = []
-        var mayFreeSomething = false
-        for step in plan.steps {
-            do {
-                if pulls, step.replacesMachines, let image = step.patch(stack: stack).image, !isPlanned(.images, image)
-                {
-                    try await fetch(image)
-                }
-                try await carryOut(step, dryRun: true)
-            } catch let error as CoveyError where error.code != .unavailable && error.code != .cancelled {
-                // The step is checked again when its turn has come.
-                if !mayFreeSomething || ![.conflict, .exhausted].contains(error.code) { problems.append(error) }
-            }
-            if [.machines, .services].contains(step.resource.kind), step.mayFreeSomething { mayFreeSomething = true }
+    init(stack: String, client: CoveyClient, quiet: Bool, plan: StackPlan) {
+        self.stack = stack
+        self.client = client
+        self.quiet = quiet
+        self.plan = plan
+        planned = Set(plan.steps.filter { $0.action == .create }.map(\.resource.id))
+    }
+
+    /// Gets the images of the plan. Returns whether there is a new one, which the plan could not take into account.
+    func fetchImages() async throws -> Bool {
+        var isNew = false
+        for step in plan.steps where step.resource.kind == .images && step.action != .keep {
+            try await carryOut(step)
+            isNew = true
         }
-        if let error = CoveyError(listing: problems) { throw error }
+        let names = plan.steps.compactMap { step in
+            step.action == .create ? step.resource.text("image") : step.patch(stack: stack).image
+        }
+        for name in Set(names).sorted() {
+            let image = MissingImage(name: name, quiet: quiet)
+            guard try await image.find(client) == nil, let found = try await image.fetch(client) else { continue }
+            _ = try await client.configuration(of: found)
+            isNew = true
+        }
+        return isNew
     }
 
     /// Does all steps, and then judges the services and VMs that they have left alone.
-    func carryOut(_ plan: StackPlan) async throws {
+    ///
+    /// - Parameter done: Gets the id of each resource that has all of its changes.
+    func carryOut(done: inout Set<String>) async throws {
         var unjudged = plan.steps.filter { $0.action == .keep }.compactMap(\.there)
             .filter { $0.kind == .services || $0.startError != nil }
         for step in plan.steps where step.action != .keep {
@@ -43,13 +49,11 @@ struct StackApplication: Sendable {
             let awaited = unjudged.filter { step.action == .remove || step.resource.after.contains($0.name) }
             try await judge(all: awaited)
             unjudged.removeAll(where: awaited.contains)
-            let waiting = try await carryOut(step, dryRun: false).map(\.field).joined(separator: ", ")
-            if !waiting.isEmpty { note("\(waiting) of \(step.resource.name) will change at its next start") }
+            try await carryOut(step)
+            if !step.isPartial { done.insert(step.resource.id) }
         }
         try await judge(all: unjudged)
     }
-
-    func note(_ text: String) { if !quiet { Standard.error("note: \(text)\n") } }
 
     private func judge(all workloads: [StackResource]) async throws {
         var failures: [CoveyError] = []
@@ -68,65 +72,50 @@ struct StackApplication: Sendable {
         if let error = CoveyError(listing: failures) { throw error }
     }
 
-    /// Does one step; a dry run only has the daemon check what it can. Returns what of it waits for the next start.
-    @discardableResult
-    private func carryOut(_ step: StackStep, dryRun: Bool) async throws -> [FieldChange] {
+    private func carryOut(_ step: StackStep) async throws {
         do {
-            if let scheduled = step.newSchedule { try await requireStore(of: scheduled) }
-            var changes: [FieldChange] = []
             switch step.action {
             case .keep: break
-            case .create where dryRun: _ = try await step.resource.machineFiles()
             case .create: try await create(step.resource)
-            case .remove: if !dryRun { try await remove(step.resource) }
-            case .change: if !step.otherDifferences.isEmpty { changes = try await change(step, dryRun: dryRun) }
+            case .remove: try await remove(step.resource)
+            case .change: try await change(step)
             case .replace:
                 let made = try await client.machines.replace(
-                    step.resource.name, try await patch(for: step, dryRun: dryRun), revision: step.there?.revision,
-                    dryRun: dryRun)
-                if !dryRun { try await CreateWait(goal: .ready, limit: nil, quiet: quiet).wait(client, made) }
+                    step.resource.name, try await patch(for: step, dryRun: false), revision: step.revision,
+                    dryRun: false)
+                try await CreateWait(goal: .ready, limit: nil, quiet: quiet).wait(client, made)
             }
-            if !dryRun, step.action != .create, let scheduled = step.newSchedule {
-                try await setSchedule(of: scheduled)
-            }
-            return changes.filter { $0.applies == .nextStart }
+            if step.action != .create, let scheduled = step.newSchedule { try await setSchedule(of: scheduled) }
         } catch let error as CoveyError {
-            throw error.with(context: "\(step.resource.kind.singular) \(step.resource.name)")
+            throw error.with(context: step.subject)
         }
     }
 
-    /// The changes for a step's new VMs. A dry run leaves out what does not exist yet.
+    /// The changes for a step's new VMs. A dry run leaves out an image that does not exist yet.
     func patch(for step: StackStep, dryRun: Bool) async throws -> MachinePatch {
         var patch = step.patch(stack: stack)
-        if patch.sets(.files) || patch.sets(.userData) { patch.files = try await step.resource.machineFiles() }
+        if patch.sets(.files) || patch.sets(.userData) { patch.files = step.resource.contents }
         if patch.sets(.shares) {
-            for share in (step.resource.list("shares") ?? []).compactMap({ SharedFolder($0) }) {
+            for share in step.resource.items("shares").compactMap({ SharedFolder($0) }) {
                 _ = try SharePlace(named: share)
             }
         }
-        guard dryRun else { return patch }
-        if let image = patch.image, try await MissingImage(name: image, quiet: quiet).find(client) == nil {
+        if dryRun, let image = patch.image, try await isFetchedLater(image) {
             for key in ["image", "args"] { patch.values[key] = nil }
             for key in patch.values.keys where key.hasPrefix("health") { patch.values[key] = nil }
-        }
-        if case .list(let items)? = patch.values["volumes"] {
-            patch.values["volumes"] = .list(items.filter { !isPlanned(.volumes, VolumeMount($0)?.volume) })
-        }
-        if case .list(let items)? = patch.values["networks"],
-            items.contains(where: { isPlanned(.networks, NetworkAttachment($0)?.network) })
-        {
-            patch.values["networks"] = .list([Self.defaultNetwork])
         }
         return patch
     }
 
-    private func isPlanned(_ kind: StackKind, _ name: String?) -> Bool {
-        planned.contains { $0.kind == kind && $0.name == name }
+    func isPlanned(_ kind: StackKind, _ name: String?) -> Bool {
+        name.map { planned.contains(StackResource(kind, $0).id) } ?? false
     }
 
-    private func fetch(_ image: String) async throws {
-        guard let found = try await MissingImage(name: image, quiet: quiet).fetch(client) else { return }
-        _ = try await client.configuration(of: found)
+    /// Whether an image is missing, and ``fetchImages()`` would get it.
+    func isFetchedLater(_ image: String) async throws -> Bool {
+        if isPlanned(.images, image) { return true }
+        guard BuiltInImage(rawValue: image) != nil || ImageName.reference(image) != nil else { return false }
+        return try await MissingImage(name: image, quiet: quiet).find(client) == nil
     }
 
     private func create(_ resource: StackResource) async throws {
@@ -136,7 +125,7 @@ struct StackApplication: Sendable {
             guard let size = resource.size else { return }
             let asked = try await client.volumes.create(
                 resource.name, size: size, format: resource.flag("raw") == true ? .raw : .ext4,
-                labels: resource.labels(stack))
+                labels: resource.labels(stack), on: node(ofVolume: resource.name))
             try await client.finishShowing(asked.operation, quiet: quiet)
         case .images: try await makeImage(resource)
         case .services: try await createService(resource)
@@ -148,10 +137,18 @@ struct StackApplication: Sendable {
         }
     }
 
-    /// The complete request for a VM. Reads its files and pulls its image.
+    /// The node that the file names for a VM that mounts a volume, which could not use it on another.
+    private func node(ofVolume name: String) -> String? {
+        let users = plan.steps.filter { step in
+            step.action != .remove && step.resource.items("volumes").contains { VolumeMount($0)?.volume == name }
+        }
+        return users.compactMap { $0.resource.text("node") ?? $0.there?.text("node") }.first { !$0.isEmpty }
+    }
+
+    /// The complete request for a VM. It pulls its image.
     func request(for resource: StackResource) async throws -> MachineRequest {
         var request = try resource.machineRequest(stack: stack)
-        request.files = try await resource.machineFiles()
+        request.files = resource.contents
         for folder in request.shares { _ = try SharePlace(named: folder) }
         let image = try await MissingImage(name: request.image, quiet: quiet).fetch(client)
         let arguments = resource.list("args") ?? []
@@ -181,31 +178,52 @@ struct StackApplication: Sendable {
         }
     }
 
-    private func change(_ step: StackStep, dryRun: Bool) async throws -> [FieldChange] {
+    private func change(_ step: StackStep) async throws {
         let resource = step.resource
         switch resource.kind {
-        case .machines:
-            var change = step.machineChange
-            if dryRun { change.attach.removeAll { isPlanned(.volumes, $0.volume) } }
-            if dryRun, change.networks?.contains(where: { isPlanned(.networks, $0.network) }) == true {
-                change.networks = nil
-            }
-            if dryRun, change.isEmpty { return [] }
-            // Against what was seen: what somebody else changed meanwhile is not overwritten.
-            let changed = try await client.machines.change(
-                resource.name, change, dryRun: dryRun, revision: step.there?.revision
-            )
-            if !dryRun { try await LiveWait(quiet: quiet).wait(client, changed.machine, changed.changes) }
-            return changed.changes
-        case .networks: if !dryRun { _ = try await client.networks.update(resource.name, step.networkChange) }
+        case .machines: try await changeMachine(step)
+        case .networks: _ = try await client.networks.update(resource.name, step.networkChange)
         case .volumes:
-            guard let size = resource.size, !dryRun else { return [] }
+            guard let size = resource.size else { return }
             let asked = try await client.volumes.resize(resource.name, to: size)
             try await client.finishShowing(asked.operation, quiet: quiet)
-        case .images: break
-        case .services: try await changeService(step, dryRun: dryRun)
+        case .images:
+            guard let text = resource.text("pull") else { return }
+            let reference = try ImageReference(text)
+            _ = try await client.images.update(
+                reference, name: resource.name, credentials: RegistryLogins().credentials(for: reference)
+            ) { _ in }
+        case .services: if !step.otherDifferences.isEmpty { try await changeService(step, dryRun: false) }
         }
-        return []
+    }
+
+    private func changeMachine(_ step: StackStep) async throws {
+        let name = step.resource.name
+        let change = step.machineChange
+        // Against what was seen: what somebody else changed meanwhile is not overwritten.
+        var revision = step.revision
+        if step.restarts {
+            let machine = try await client.machines.get(name)
+            // A sleep changes the revision too.
+            if let there = step.there, revision != nil, !there.differs(in: step.differences, from: machine).isEmpty {
+                throw CoveyError(.conflict, "it has changed meanwhile", remedy: "review it, and apply again")
+            }
+            try await client.finishShowing(client.machines.stop(name).operation, quiet: quiet)
+            revision = nil
+        }
+        func start() async throws {
+            try await CreateWait(goal: .ready, limit: nil, quiet: quiet).wait(client, client.machines.start(name))
+        }
+        do {
+            if !change.isEmpty {
+                let changed = try await client.machines.change(name, change, revision: revision)
+                try await LiveWait(quiet: quiet).wait(client, changed.machine, changed.changes)
+            }
+        } catch let error as CoveyError where step.restarts && step.revision != nil && error.code != .cancelled {
+            try await start()
+            throw error
+        }
+        if step.restarts, !step.isPartial { try await start() }
     }
 
     private func remove(_ resource: StackResource) async throws {
@@ -222,13 +240,17 @@ struct StackApplication: Sendable {
 }
 
 extension StackStep {
-    /// Whether a later step may get a port, an address, a volume, quota or capacity that this one gives up.
-    fileprivate var mayFreeSomething: Bool {
-        let keys = [
-            "ports", "clusterPorts", "networks", "volumes", "cpus", "memory", "replicas", "node", "nodeLabels",
-            "spread",
-            "colocate", "scratch",
-        ]
-        return differences.contains { keys.contains($0.field) }
+    /// Such as `machine web`.
+    var subject: String { "\(resource.kind.singular) \(resource.name)" }
+
+    /// The revision that it was planned for; nil if an earlier step has changed the resource.
+    var revision: Int64? { there.flatMap { $0.revision == 0 ? nil : $0.revision } }
+}
+
+extension StackResource {
+    /// The keys of some differences whose values a VM no longer has.
+    fileprivate func differs(in differences: [StackStep.Difference], from machine: VirtualMachine) -> [String] {
+        let current = StackResource(machine)
+        return differences.map(\.field).filter { current.fields[$0] != fields[$0] }
     }
 }

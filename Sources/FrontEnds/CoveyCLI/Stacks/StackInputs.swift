@@ -1,12 +1,13 @@
 internal import CoveyModel
 internal import CoveyStacks
+internal import Crypto
 
 /// Resolves the local files that a stack file refers to.
 struct StackInputs: Sendable {
     /// The stack file's path, to which other paths are relative; `-` is standard input.
     let file: String
 
-    /// Reads `envFile` and `sshKeys`, which plans compare, and resolves the paths of `files` and `userData`. Blocks.
+    /// Reads `envFile`, `sshKeys`, `files` and `userData`, once, so that a VM gets what the plan has compared. Blocks.
     func resolve(_ stack: Stack) throws -> Stack {
         Stack(name: stack.name, resources: try stack.resources.map { try resolve($0) })
     }
@@ -28,6 +29,14 @@ struct StackInputs: Sendable {
         // An item starts with its host path.
         resource.fields["files"] = declared.list("files").map { .list($0.map(path)) }
         if let file = declared.userData { resource.fields["userData"] = .text(path(file)) }
+        resource.contents =
+            try resource.items("files").compactMap { try HostFile($0)?.read() }
+            + (resource.userData.map { try CloudSeed(userData: $0, name: resource.name).files() } ?? [])
+        try MachineFile.check(resource.contents)
+        for file in resource.contents {
+            resource.fileStamps[file.path] = FileStamp(
+                mode: file.mode, sha256: Array(SHA256.hash(data: file.content ?? [])))
+        }
         return resource
     }
 
@@ -38,11 +47,5 @@ struct StackInputs: Sendable {
 }
 
 extension StackResource {
-    /// Reads `files` and `userData`.
-    func machineFiles() async throws -> [MachineFile] {
-        try await HostFile.load(
-            (list("files") ?? []).compactMap { HostFile($0) }, userData: userData, name: name)
-    }
-
     fileprivate var userData: String? { fields["userData"] == .unset ? nil : text("userData") }
 }

@@ -31,6 +31,8 @@ struct WorkspaceSending: Sendable {
         }
         guard let top = parts.first else { return true }
         for part in parts { try await send(part, top) }
+        // Git does not flush a working tree, and a pull after a power cut would take its empty files for work.
+        try await shell.succeed("writing \(folder) to the disk", "! command -v sync >/dev/null || sync", [])
         return true
     }
 

@@ -235,7 +235,7 @@ package nonisolated struct Covey_V1_Placement: Sendable {
   /// Clears the value of `replicateMilliseconds`. Subsequent reads from it will return its default value.
   package mutating func clearReplicateMilliseconds() {self._replicateMilliseconds = nil}
 
-  /// The age of its replica beyond which it waits for a lost node. Unset is any.
+  /// The age of its replica beyond which it waits for a lost node. Unset is twice the interval plus 5 minutes.
   package var maxReplicaAgeMilliseconds: Int64 {
     get {_maxReplicaAgeMilliseconds ?? 0}
     set {_maxReplicaAgeMilliseconds = newValue}

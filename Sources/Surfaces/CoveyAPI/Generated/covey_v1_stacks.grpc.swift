@@ -48,6 +48,45 @@ package enum Covey_V1_Stacks: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "GetApplied" metadata.
+        package enum GetApplied: Sendable {
+            /// Request type for "GetApplied".
+            package typealias Input = Covey_V1_GetAppliedStackRequest
+            /// Response type for "GetApplied".
+            package typealias Output = Covey_V1_AppliedStack
+            /// Descriptor for "GetApplied".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Stacks"),
+                method: "GetApplied",
+                type: .unary
+            )
+        }
+        /// Namespace for "SetApplied" metadata.
+        package enum SetApplied: Sendable {
+            /// Request type for "SetApplied".
+            package typealias Input = Covey_V1_SetAppliedStackRequest
+            /// Response type for "SetApplied".
+            package typealias Output = Covey_V1_SetAppliedStackResponse
+            /// Descriptor for "SetApplied".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Stacks"),
+                method: "SetApplied",
+                type: .unary
+            )
+        }
+        /// Namespace for "Check" metadata.
+        package enum Check: Sendable {
+            /// Request type for "Check".
+            package typealias Input = Covey_V1_CheckStackRequest
+            /// Response type for "Check".
+            package typealias Output = Covey_V1_CheckStackResponse
+            /// Descriptor for "Check".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Stacks"),
+                method: "Check",
+                type: .unary
+            )
+        }
         /// Namespace for "Fork" metadata.
         package enum Fork: Sendable {
             /// Request type for "Fork".
@@ -91,6 +130,9 @@ package enum Covey_V1_Stacks: Sendable {
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             List.descriptor,
             Declare.descriptor,
+            GetApplied.descriptor,
+            SetApplied.descriptor,
+            Check.descriptor,
             Fork.descriptor,
             Update.descriptor,
             Delete.descriptor
@@ -155,6 +197,60 @@ extension Covey_V1_Stacks {
             request: GRPCCore.StreamingServerRequest<Covey_V1_DeclareStackRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_DeclareStackResponse>
+
+        /// Handle the "GetApplied" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns what `covey apply` needs beside the resources: what was last applied, the digests of files, and defaults.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_GetAppliedStackRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_AppliedStack` messages.
+        func getApplied(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_GetAppliedStackRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_AppliedStack>
+
+        /// Handle the "SetApplied" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores what was last applied. It needs the permission to change each kind whose entries differ.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_SetAppliedStackRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_SetAppliedStackResponse` messages.
+        func setApplied(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_SetAppliedStackRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_SetAppliedStackResponse>
+
+        /// Handle the "Check" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Refuses what the calls of a plan would refuse, although they depend on each other. It changes nothing.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_CheckStackRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_CheckStackResponse` messages.
+        func check(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_CheckStackRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_CheckStackResponse>
 
         /// Handle the "Fork" method.
         ///
@@ -256,6 +352,60 @@ extension Covey_V1_Stacks {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_DeclareStackResponse>
 
+        /// Handle the "GetApplied" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns what `covey apply` needs beside the resources: what was last applied, the digests of files, and defaults.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_GetAppliedStackRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_AppliedStack` message.
+        func getApplied(
+            request: GRPCCore.ServerRequest<Covey_V1_GetAppliedStackRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_AppliedStack>
+
+        /// Handle the "SetApplied" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores what was last applied. It needs the permission to change each kind whose entries differ.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_SetAppliedStackRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_SetAppliedStackResponse` message.
+        func setApplied(
+            request: GRPCCore.ServerRequest<Covey_V1_SetAppliedStackRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_SetAppliedStackResponse>
+
+        /// Handle the "Check" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Refuses what the calls of a plan would refuse, although they depend on each other. It changes nothing.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_CheckStackRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_CheckStackResponse` message.
+        func check(
+            request: GRPCCore.ServerRequest<Covey_V1_CheckStackRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_CheckStackResponse>
+
         /// Handle the "Fork" method.
         ///
         /// > Source IDL Documentation:
@@ -354,6 +504,60 @@ extension Covey_V1_Stacks {
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_DeclareStackResponse
 
+        /// Handle the "GetApplied" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns what `covey apply` needs beside the resources: what was last applied, the digests of files, and defaults.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_GetAppliedStackRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_AppliedStack` to respond with.
+        func getApplied(
+            request: Covey_V1_GetAppliedStackRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_AppliedStack
+
+        /// Handle the "SetApplied" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores what was last applied. It needs the permission to change each kind whose entries differ.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_SetAppliedStackRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_SetAppliedStackResponse` to respond with.
+        func setApplied(
+            request: Covey_V1_SetAppliedStackRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_SetAppliedStackResponse
+
+        /// Handle the "Check" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Refuses what the calls of a plan would refuse, although they depend on each other. It changes nothing.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_CheckStackRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_CheckStackResponse` to respond with.
+        func check(
+            request: Covey_V1_CheckStackRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_CheckStackResponse
+
         /// Handle the "Fork" method.
         ///
         /// > Source IDL Documentation:
@@ -438,6 +642,39 @@ extension Covey_V1_Stacks.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Covey_V1_Stacks.Method.GetApplied.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_GetAppliedStackRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_AppliedStack>(),
+            handler: { request, context in
+                try await self.getApplied(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_V1_Stacks.Method.SetApplied.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_SetAppliedStackRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_SetAppliedStackResponse>(),
+            handler: { request, context in
+                try await self.setApplied(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_V1_Stacks.Method.Check.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_CheckStackRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_CheckStackResponse>(),
+            handler: { request, context in
+                try await self.check(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Covey_V1_Stacks.Method.Fork.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ForkStackRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ForkStackResponse>(),
@@ -492,6 +729,39 @@ extension Covey_V1_Stacks.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_DeclareStackResponse> {
         let response = try await self.declare(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func getApplied(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_GetAppliedStackRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_AppliedStack> {
+        let response = try await self.getApplied(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func setApplied(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_SetAppliedStackRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_SetAppliedStackResponse> {
+        let response = try await self.setApplied(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func check(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_CheckStackRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_CheckStackResponse> {
+        let response = try await self.check(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -554,6 +824,45 @@ extension Covey_V1_Stacks.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_DeclareStackResponse> {
         return GRPCCore.ServerResponse<Covey_V1_DeclareStackResponse>(
             message: try await self.declare(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func getApplied(
+        request: GRPCCore.ServerRequest<Covey_V1_GetAppliedStackRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_AppliedStack> {
+        return GRPCCore.ServerResponse<Covey_V1_AppliedStack>(
+            message: try await self.getApplied(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func setApplied(
+        request: GRPCCore.ServerRequest<Covey_V1_SetAppliedStackRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_SetAppliedStackResponse> {
+        return GRPCCore.ServerResponse<Covey_V1_SetAppliedStackResponse>(
+            message: try await self.setApplied(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func check(
+        request: GRPCCore.ServerRequest<Covey_V1_CheckStackRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_CheckStackResponse> {
+        return GRPCCore.ServerResponse<Covey_V1_CheckStackResponse>(
+            message: try await self.check(
                 request: request.message,
                 context: context
             ),
@@ -654,6 +963,75 @@ extension Covey_V1_Stacks {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_DeclareStackResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_DeclareStackResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "GetApplied" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns what `covey apply` needs beside the resources: what was last applied, the digests of files, and defaults.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_GetAppliedStackRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_GetAppliedStackRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_AppliedStack` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func getApplied<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_GetAppliedStackRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_GetAppliedStackRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_AppliedStack>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_AppliedStack>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "SetApplied" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores what was last applied. It needs the permission to change each kind whose entries differ.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_SetAppliedStackRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_SetAppliedStackRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_SetAppliedStackResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func setApplied<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_SetAppliedStackRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_SetAppliedStackRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_SetAppliedStackResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_SetAppliedStackResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Check" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Refuses what the calls of a plan would refuse, although they depend on each other. It changes nothing.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_CheckStackRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_CheckStackRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_CheckStackResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func check<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_CheckStackRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_CheckStackRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_CheckStackResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_CheckStackResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Fork" method.
@@ -804,6 +1182,108 @@ extension Covey_V1_Stacks {
             try await self.client.unary(
                 request: request,
                 descriptor: Covey_V1_Stacks.Method.Declare.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "GetApplied" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns what `covey apply` needs beside the resources: what was last applied, the digests of files, and defaults.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_GetAppliedStackRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_GetAppliedStackRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_AppliedStack` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func getApplied<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_GetAppliedStackRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_GetAppliedStackRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_AppliedStack>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_AppliedStack>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Stacks.Method.GetApplied.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "SetApplied" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores what was last applied. It needs the permission to change each kind whose entries differ.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_SetAppliedStackRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_SetAppliedStackRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_SetAppliedStackResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func setApplied<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_SetAppliedStackRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_SetAppliedStackRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_SetAppliedStackResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_SetAppliedStackResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Stacks.Method.SetApplied.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Check" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Refuses what the calls of a plan would refuse, although they depend on each other. It changes nothing.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_CheckStackRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_CheckStackRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_CheckStackResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func check<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_CheckStackRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_CheckStackRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_CheckStackResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_CheckStackResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Stacks.Method.Check.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -977,6 +1457,93 @@ extension Covey_V1_Stacks.ClientProtocol {
         )
     }
 
+    /// Call the "GetApplied" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns what `covey apply` needs beside the resources: what was last applied, the digests of files, and defaults.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_GetAppliedStackRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func getApplied<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_GetAppliedStackRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_AppliedStack>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.getApplied(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_GetAppliedStackRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_AppliedStack>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "SetApplied" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Stores what was last applied. It needs the permission to change each kind whose entries differ.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_SetAppliedStackRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func setApplied<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_SetAppliedStackRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_SetAppliedStackResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.setApplied(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_SetAppliedStackRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_SetAppliedStackResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Check" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Refuses what the calls of a plan would refuse, although they depend on each other. It changes nothing.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_CheckStackRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func check<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_CheckStackRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_CheckStackResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.check(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_CheckStackRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_CheckStackResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "Fork" method.
     ///
     /// > Source IDL Documentation:
@@ -1129,6 +1696,105 @@ extension Covey_V1_Stacks.ClientProtocol {
             metadata: metadata
         )
         return try await self.declare(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "GetApplied" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns what `covey apply` needs beside the resources: what was last applied, the digests of files, and defaults.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func getApplied<Result>(
+        _ message: Covey_V1_GetAppliedStackRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_AppliedStack>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_GetAppliedStackRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.getApplied(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "SetApplied" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Stores what was last applied. It needs the permission to change each kind whose entries differ.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func setApplied<Result>(
+        _ message: Covey_V1_SetAppliedStackRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_SetAppliedStackResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_SetAppliedStackRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.setApplied(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Check" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Refuses what the calls of a plan would refuse, although they depend on each other. It changes nothing.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func check<Result>(
+        _ message: Covey_V1_CheckStackRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_CheckStackResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_CheckStackRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.check(
             request: request,
             options: options,
             onResponse: handleResponse

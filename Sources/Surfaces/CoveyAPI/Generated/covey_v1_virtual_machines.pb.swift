@@ -4271,7 +4271,7 @@ package nonisolated struct Covey_V1_UpdateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `replicate`. Subsequent reads from it will return its default value.
   package mutating func clearReplicate() {_uniqueStorage()._replicate = nil}
 
-  /// 0 removes the limit; unset leaves it unchanged.
+  /// 0 returns to the default limit; unset leaves it unchanged.
   package var maxReplicaAge: SwiftProtobuf.Google_Protobuf_Duration {
     get {_storage._maxReplicaAge ?? SwiftProtobuf.Google_Protobuf_Duration()}
     set {_uniqueStorage()._maxReplicaAge = newValue}
@@ -4628,7 +4628,7 @@ package nonisolated struct Covey_V1_MachinePatch: Sendable {
 
   package var values: [Covey_V1_OptionValue] = []
 
-  /// The contents for the keys `files` and `userData`.
+  /// The contents for the keys `files` and `userData`. A present file that `files` lists without contents stays.
   package var files: [Covey_V1_MachineFile] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -4712,6 +4712,9 @@ package nonisolated struct Covey_V1_CloneVirtualMachineRequest: Sendable {
 
   /// Unique among the tenant's VMs.
   package var newName: String = String()
+
+  /// Leaves out the writable volumes. Otherwise a VM that has one is refused.
+  package var withoutVolumes: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -10561,7 +10564,7 @@ nonisolated extension Covey_V1_ReplaceVirtualMachineRequest: SwiftProtobuf.Messa
 
 nonisolated extension Covey_V1_CloneVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CloneVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{3}without_volumes\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -10573,6 +10576,7 @@ nonisolated extension Covey_V1_CloneVirtualMachineRequest: SwiftProtobuf.Message
       case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
       case 4: try { try decoder.decodeSingularStringField(value: &self.newName) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.withoutVolumes) }()
       default: break
       }
     }
@@ -10591,6 +10595,9 @@ nonisolated extension Covey_V1_CloneVirtualMachineRequest: SwiftProtobuf.Message
     if !self.newName.isEmpty {
       try visitor.visitSingularStringField(value: self.newName, fieldNumber: 4)
     }
+    if self.withoutVolumes != false {
+      try visitor.visitSingularBoolField(value: self.withoutVolumes, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -10599,6 +10606,7 @@ nonisolated extension Covey_V1_CloneVirtualMachineRequest: SwiftProtobuf.Message
     if lhs.requestID != rhs.requestID {return false}
     if lhs.name != rhs.name {return false}
     if lhs.newName != rhs.newName {return false}
+    if lhs.withoutVolumes != rhs.withoutVolumes {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -127,9 +127,10 @@ extension MachineClient {
 
     /// Asks for a copy of a machine that does not run.
     package func clone(
-        _ name: String, as newName: String, requestID: String = CoveyClient.requestID()
+        _ name: String, as newName: String, withoutVolumes: Bool = false, requestID: String = CoveyClient.requestID()
     ) async throws -> ClonedMachine {
         let request = Covey_V1_CloneVirtualMachineRequest.with {
+            $0.withoutVolumes = withoutVolumes
             $0.tenant = tenant
             $0.requestID = requestID
             $0.name = name

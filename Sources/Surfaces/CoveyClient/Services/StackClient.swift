@@ -54,6 +54,34 @@ package struct StackClient: ServiceClient {
         return try await client.once { try await rpc.delete(request, options: streamOptions) }.notes
     }
 
+    /// - Parameter workloads: The VMs and services whose files are to be compared.
+    package func applied(_ name: String, filesOf workloads: [String]) async throws -> AppliedStack {
+        let request = Covey_V1_GetAppliedStackRequest.with {
+            $0.tenant = tenant
+            $0.name = name
+            $0.workloads = workloads
+        }
+        return try await client.repeatable { AppliedStack(try await rpc.getApplied(request, options: options)) }
+    }
+
+    package func setApplied(_ name: String, _ values: AppliedValues) async throws {
+        let request = Covey_V1_SetAppliedStackRequest.with {
+            $0.tenant = tenant
+            $0.requestID = CoveyClient.requestID()
+            $0.name = name
+            $0.resources = .init(values)
+        }
+        _ = try await client.repeatable { try await rpc.setApplied(request, options: options) }
+    }
+
+    /// Returns whether a kernel has to be imported first. Errors: all that the calls would refuse.
+    package func check(_ name: String, _ calls: StackCheck) async throws -> Bool {
+        var request = Covey_V1_CheckStackRequest(calls)
+        request.tenant = tenant
+        request.name = name
+        return try await client.repeatable { [request] in try await rpc.check(request, options: options).lacksKernel }
+    }
+
     package func declare(_ name: String, _ declaration: StackDeclaration) async throws {
         let request = Covey_V1_DeclareStackRequest.with {
             $0.tenant = tenant

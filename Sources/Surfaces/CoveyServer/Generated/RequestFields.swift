@@ -155,6 +155,12 @@ extension Covey_V1_ReplicateSnapshotRequest: NamedMessage {}
 extension Covey_V1_ListStacksRequest: TenantMessage {}
 extension Covey_V1_DeclareStackRequest: MutationMessage {}
 extension Covey_V1_DeclareStackRequest: NamedMessage {}
+extension Covey_V1_GetAppliedStackRequest: TenantMessage {}
+extension Covey_V1_GetAppliedStackRequest: NamedMessage {}
+extension Covey_V1_SetAppliedStackRequest: MutationMessage {}
+extension Covey_V1_SetAppliedStackRequest: NamedMessage {}
+extension Covey_V1_CheckStackRequest: TenantMessage {}
+extension Covey_V1_CheckStackRequest: NamedMessage {}
 extension Covey_V1_ForkStackRequest: MutationMessage {}
 extension Covey_V1_ForkStackRequest: NamedMessage {}
 extension Covey_V1_UpdateStackRequest: MutationMessage {}

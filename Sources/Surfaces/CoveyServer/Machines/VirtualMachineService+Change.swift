@@ -103,6 +103,7 @@ extension VirtualMachineService {
         try Names.check(request.newName, kind: "vm")
         let clone = MachineClone(of: source)
         try await context.checkCopy(clone.spec, in: try Tenant(named: request.tenant))
+        if !request.withoutVolumes { try MachineClone.requireNoWritableVolume(of: source) }
         // Whether the source stands still is checked where the copy is made; a repeat comes when it may run again.
         let made = try await context.repositories.machines.create(
             try Tenant(named: request.tenant), name: request.newName, labels: source.metadata.copiedLabels,

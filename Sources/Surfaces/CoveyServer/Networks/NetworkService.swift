@@ -23,7 +23,16 @@ package struct NetworkService: Covey_V1_Networks.SimpleServiceProtocol, APIServi
         request: Covey_V1_CreateNetworkRequest, context call: ServerContext
     ) async throws -> Covey_V1_Network {
         let wish = try NetworkRequest(request)
-        try Caller.acting.check(wish, in: try Tenant(named: request.tenant))
+        let facts = try await check(wish, in: Tenant(named: request.tenant))
+        return Covey_V1_Network(
+            try await context.repositories.networks.create(
+                try Tenant(named: request.tenant), wish, avoiding: facts.routed,
+                requestID: context.requestID(request.requestID)))
+    }
+
+    /// Refuses a network that the caller or this host cannot have.
+    func check(_ wish: NetworkRequest, in tenant: Tenant) async throws -> NetworkHostFacts {
+        try Caller.acting.check(wish, in: tenant)
         try Names.check(wish.name, kind: "network")
         try context.validation.check(labels: wish.labels)
         try await context.checkSupported(wish.egress)
@@ -33,10 +42,7 @@ package struct NetworkService: Covey_V1_Networks.SimpleServiceProtocol, APIServi
                 .unsupported, "IPv6 is unavailable on this host", remedy: "omit --block6",
                 resource: ResourceReference("network", wish.name))
         }
-        return Covey_V1_Network(
-            try await context.repositories.networks.create(
-                try Tenant(named: request.tenant), wish, avoiding: facts.routed,
-                requestID: context.requestID(request.requestID)))
+        return facts
     }
 
     package func get(

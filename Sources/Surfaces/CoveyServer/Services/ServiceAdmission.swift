@@ -7,8 +7,10 @@ struct ServiceAdmission {
     let tenant: Tenant
     private var repositories: Repositories { context.repositories }
 
-    /// - Parameter old: Nil for a new service.
-    func check(_ service: ReplicatedService, after old: ReplicatedService?) async throws {
+    /// - Parameters:
+    ///   - old: Nil for a new service.
+    ///   - checksQuota: False if the caller adds it up with other changes.
+    func check(_ service: ReplicatedService, after old: ReplicatedService?, checksQuota: Bool = true) async throws {
         let template = service.spec.current.machine
         let count = service.spec.replicas
         try template.checkTemplate(replicas: count)
@@ -38,6 +40,7 @@ struct ServiceAdmission {
             try await preflight.checkClaims(of: spec, after: existing, on: nil)
         }
         try await preflight.attempt {
+            guard checksQuota else { return }
             try await repositories.tenants.checkRoom(
                 for: Array(repeating: template, count: count), replacing: existing.map(\.spec), in: tenant)
         }

@@ -11,6 +11,9 @@ struct StackService: Covey_V1_Stacks.SimpleServiceProtocol, APIService {
         [
             RPC("List", .tenant((.vm, .read), (.service, .read), (.volume, .read)), .get("stacks")),
             RPC("Declare", .tenant((.vm, .change), (.vm, .use)), .post("stacks/{name}/declare")),
+            RPC("GetApplied", .tenant((.vm, .read)), .get("stacks/{name}/applied")),
+            RPC("SetApplied", .tenant((.vm, .change)), .post("stacks/{name}/applied")),
+            RPC("Check", .tenant((.vm, .read)), .post("stacks/{name}/check")),
             RPC(
                 "Fork", .tenant((.vm, .create), (.vm, .change), (.vm, .use), (.network, .create)),
                 .post("stacks/{name}/fork")),
@@ -37,11 +40,12 @@ struct StackService: Covey_V1_Stacks.SimpleServiceProtocol, APIService {
     {
         let repositories = context.repositories
         let tenant = try Tenant(named: request.tenant)
-        let declaration = request.declaration
+        var declaration = request.declaration
         try Names.checkLabel(request.name, kind: "stack")
         try declaration.check()
         try await repositories.nodes.require(.stackBackups)
         let record = try await stacks.record(tenant, request.name)
+        declaration.applied = record?.spec.declaration.applied
         if record?.spec.declaration == declaration { return .init() }
         try record?.requireSettled()
         // A declared resource is copied by the stack's schedule.
@@ -55,7 +59,10 @@ struct StackService: Covey_V1_Stacks.SimpleServiceProtocol, APIService {
         where declaration.volumes.contains(volume.metadata.name) {
             try await context.checkUse(of: volume, writes: false, in: tenant)
         }
-        try await stacks.change(tenant, request.name) { $0.spec.declaration = declaration }
+        try await stacks.change(tenant, request.name) { record in
+            record.spec.declaration.workloads = declaration.workloads
+            record.spec.declaration.volumes = declaration.volumes
+        }
         return .init()
     }
 }

@@ -100,7 +100,7 @@ enum Codecs {
     /// A VM cannot reorder its volumes, and does not need to.
     static let volumes = volume.list.matching { Set($0) == Set($1) }
 
-    /// The daemon never returns file contents, so only the guest paths are compared.
+    /// The daemon never returns file contents, so only the guest paths are compared here. A plan adds the digests.
     static let files = FieldCodec<HostFile>.text { HostFile($0) }.list.matching { existing, declared in
         Set(existing.map(\.target)).symmetricDifference(declared.map(\.target))
             .allSatisfy { $0.hasPrefix(HostFile.seedDirectory) }

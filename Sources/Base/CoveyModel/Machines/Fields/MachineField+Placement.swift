@@ -64,7 +64,8 @@ extension MachineField {
 
     package static let maxReplicaAge = MachineField(
         "maxReplicaAge", flag: "max-replica-age", Codecs.duration.orNone, example: "10m",
-        about: "Wait for a lost node instead of failing over to a replica older than this (default: none).",
+        about: "Wait for a lost node instead of failing over to a replica older than this. "
+            + "The default, and none, is twice the interval plus 5m.",
         standard: .text("none"),
         read: { $0.spec.maxReplicaAge }, create: { $0.placement.maxReplicaAgeMilliseconds = $1?.wholeMilliseconds },
         update: { $0.life.availability.maxReplicaAge = $1.new ?? .zero })

@@ -40,7 +40,8 @@ struct ImagePruneCommand: ClientVerb {
         commandName: "prune", abstract: "Delete unused image data.",
         discussion: """
             Deletes unreferenced layers and downloads, failed images and unused untagged ones. With --all, also \
-            deletes pulled images that no VM uses. Other images that have a name are always kept.
+            deletes pulled images that no VM uses. Other images that have a name are always kept. It asks for \
+            confirmation, or needs -f.
 
             Example: covey image prune --all --dry-run
             """)
@@ -50,18 +51,21 @@ struct ImagePruneCommand: ClientVerb {
     @Flag(name: .shortAndLong, help: "Also delete pulled images that no VM uses.")
     var all = false
 
-    @Flag(help: "Show what would be deleted without deleting it.")
-    var dryRun = false
+    @OptionGroup var options: PruneOptions
 
     func perform(with client: CoveyClient) async throws {
-        let items = try await client.images.prune(all: all, dryRun: dryRun)
+        try await options.confirm {
+            let doomed = try await client.images.prune(all: all, dryRun: true)
+            return doomed.isEmpty ? nil : doomed.map { "\($0.kind.rawValue) \($0.name)" }.joined(separator: ", ")
+        }
+        let items = try await client.images.prune(all: all, dryRun: options.dryRun)
         let columns: [Column<PrunedItem>] = [
             Column("KIND") { $0.kind.rawValue }, Column("NAME") { $0.name }, Column("FREED") { $0.freed.rounded },
         ]
         if !items.isEmpty || global.printed.format != .table { try global.printed.list(items, columns) { $0.name } }
         if !global.quiet {
             let total = ByteCount(items.reduce(0) { $0 + $1.freed.bytes })
-            Standard.error("\(dryRun ? "would free" : "freed") \(total.rounded)\n")
+            Standard.error("\(options.dryRun ? "would free" : "freed") \(total.rounded)\n")
         }
     }
 }

@@ -7,8 +7,8 @@ struct VMCloneCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "clone", abstract: "Create a VM from a copy of a stopped VM's disk.",
         discussion: """
-            The clone gets its own name, addresses, SSH host keys and machine ID. Published ports and writable volumes \
-            are not copied. The clone stays stopped unless --start is given.
+            The clone gets its own name, addresses, SSH host keys and machine ID. Published ports are not copied, and a VM \
+            with a writable volume is refused. The clone stays stopped unless --start is given.
 
             Example: covey vm stop web && covey vm clone web shop --start
             """)
@@ -18,6 +18,9 @@ struct VMCloneCommand: ClientVerb {
     @Flag(help: "Start the clone and wait until it is ready.")
     var start = false
 
+    @Flag(help: "Clone a VM that has writable volumes, and leave those out.")
+    var withoutVolumes = false
+
     @Argument(help: "The VM.")
     var vm: String
 
@@ -25,7 +28,7 @@ struct VMCloneCommand: ClientVerb {
     var new: String
 
     func perform(with client: CoveyClient) async throws {
-        let made = try await client.machines.clone(vm, as: new)
+        let made = try await client.machines.clone(vm, as: new, withoutVolumes: withoutVolumes)
         try await client.finishShowing(made.mutation.operation, quiet: global.quiet)
         if !global.quiet {
             for sentence in made.left { Standard.error("covey: not copied: \(sentence)\n") }

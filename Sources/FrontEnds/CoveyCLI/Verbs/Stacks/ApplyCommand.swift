@@ -11,9 +11,9 @@ struct ApplyCommand: Verb {
         commandName: "apply",
         abstract: "Create or update networks, volumes, images, VMs and services from a stack file.",
         discussion: """
-            It prints its plan, checks it, and then makes exactly those changes. A key that the file omits keeps its \
-            present value, also in a VM that is replaced and in a service; write KEY: !reset to remove one. It waits \
-            for every service of the file. After a failure, run the command again to continue.
+            It checks its plan, prints it, and then makes exactly those changes. A key or an entry that the last file \
+            had and this one lacks is reset, and values that were set by hand stay. A running VM is restarted if it \
+            cannot get a change otherwise. After a failure, run the command again to continue.
 
               stack: shop
               networks:
@@ -39,7 +39,7 @@ struct ApplyCommand: Verb {
     @Option(name: .shortAndLong, help: "Stack file, or - for standard input.")
     var file: String?
 
-    @Flag(name: .customLong("dry-run"), help: "Print the plan without applying it.")
+    @Flag(name: .customLong("dry-run"), help: "Check and print the plan without applying it.")
     var dryRun = false
 
     @Flag(help: "Delete this stack's VMs, services and networks that the file no longer declares. Volumes are kept.")
@@ -65,28 +65,24 @@ struct ApplyCommand: Verb {
         let declared = try StackFile.read(try await ApplyCommand.text(of: file), path: file == "-" ? "stdin" : file)
         let stack = try await BlockingPool("covey-stack").run { try StackInputs(file: file).resolve(declared) }
         return try await global.connect { client in
-            let plan = try StackPlan(
-                stack, there: try await client.stackResources(),
-                StackPlan.Permissions(prunes: prune, replaces: replace))
-            let columns: [Column<PlannedStep>] = [
-                Column("ACTION") { $0.action }, Column("KIND") { $0.kind }, Column("NAME") { $0.name },
-                Column("WHAT") { $0.fields.isEmpty ? "-" : $0.fields.map(\.text).joined(separator: "; ") },
-            ]
-            try global.printed.list(plan.steps.map { PlannedStep($0) }, columns) { "\($0.kind)/\($0.name)" }
-            let application = StackApplication(
-                stack: stack.name, client: client, quiet: global.quiet,
-                planned: plan.steps.filter { $0.action == .create }.map(\.resource))
-            for text in plan.steps.compactMap(\.imageNote) { application.note(text) }
-            try await application.check(plan, pulls: !dryRun)
-            guard !dryRun else { return 0 }
-            do { try await application.carryOut(plan) } catch {
-                // What it has created must be backed up in the right order too. The first failure is the one to report.
-                try? await application.declare(stack)
-                throw error
-            }
-            try await application.declare(stack)
+            var run = StackRun(stack, .init(prunes: prune, replaces: replace), client: client, quiet: global.quiet)
+            try await run.run(dryRun: dryRun, show: show)
             return 0
         }
+    }
+
+    private func show(_ plan: StackPlan) throws {
+        let columns: [Column<PlannedStep>] = [
+            Column("ACTION") { $0.action }, Column("KIND") { $0.kind }, Column("NAME") { $0.name },
+            Column("WHAT") { $0.text },
+        ]
+        try global.printed.list(plan.steps.map { PlannedStep($0) }, columns) { "\($0.kind)/\($0.name)" }
+        guard !global.quiet else { return }
+        for text in plan.steps.compactMap(\.imageNote) { Standard.error("note: \(text)\n") }
+        guard plan.steps.contains(where: { !$0.unlisted.isEmpty }) else { return }
+        Standard.error(
+            "note: the values that are not in the file stay, and count as set by hand from now on; "
+                + "to remove one, write KEY: !reset\n")
     }
 
     private static func text(of file: String) async throws -> String {
@@ -114,37 +110,5 @@ extension StackStep {
             ? "covey service update \(name) --image \(image)"
             : "delete the VM and its root disk with covey vm rm -f \(name), and apply again"
         return "\(name) keeps the image that was named \(image); for the new one: \(remedy)"
-    }
-}
-
-/// A step as it is printed.
-struct PlannedStep: Encodable {
-    struct Field: Encodable {
-        let name: String
-        let from: String?
-        let to: String
-
-        var text: String { "\(name): \(from ?? "none") -> \(to)" }
-    }
-
-    let action: String
-    let kind: String
-    let name: String
-    let fields: [Field]
-
-    init(_ step: StackStep) {
-        action = step.action.rawValue
-        kind = step.resource.kind.singular
-        name = step.resource.name
-        fields = step.differences.map { difference in
-            // Env files usually hold secrets.
-            let hidesValues = difference.field == "env" && step.resource.fields["envFile"] != nil
-            func shown(_ value: StackValue) -> String {
-                if value == .unset { return "none" }
-                guard hidesValues, case .map(let pairs) = value else { return value.shown }
-                return StackValue.list(pairs.keys.sorted()).shown
-            }
-            return Field(name: difference.field, from: difference.from.map(shown), to: shown(difference.to))
-        }
     }
 }

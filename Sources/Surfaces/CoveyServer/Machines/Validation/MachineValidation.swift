@@ -60,6 +60,14 @@ package struct MachineValidation: Sendable {
         try check(labels: change.labels)
     }
 
+    /// Validates the sizes that count towards a quota, whatever the hosts have.
+    func check(sizeOf spec: MachineSpec) throws(CoveyError) {
+        let disks = [spec.disk, spec.scratch?.size].compactMap(\.self)
+        guard (1...1024).contains(spec.cpus), (Self.leastMemory...Self.mostMemory).contains(spec.memory),
+            disks.allSatisfy({ (ByteCount(0)...Self.mostDisk).contains($0) })
+        else { throw CoveyError(.invalid, "the size of a VM is out of range", remedy: "send the result of a dry run") }
+    }
+
     /// Validates the options of a claim from a pool.
     func check(_ claim: PoolClaim) throws(CoveyError) {
         try check(labels: claim.labels)

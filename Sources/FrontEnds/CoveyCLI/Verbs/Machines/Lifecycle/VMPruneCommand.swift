@@ -1,7 +1,6 @@
 internal import ArgumentParser
 internal import CoveyClient
 internal import CoveyModel
-internal import Glibc
 
 /// `covey vm prune`.
 struct VMPruneCommand: ClientVerb {
@@ -9,18 +8,14 @@ struct VMPruneCommand: ClientVerb {
         commandName: "prune", abstract: "Delete all stopped and failed VMs with their disks.",
         discussion: """
             Volumes are kept. So are VMs that are protected, suspended, about to restart or set to start at boot, and \
-            those of pools and workspaces. On a terminal it asks for confirmation.
+            those of pools and workspaces. It asks for confirmation, or needs -f.
 
             Example: covey vm prune --dry-run
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(name: .shortAndLong, help: "Do not ask for confirmation.")
-    var force = false
-
-    @Flag(help: "List the VMs without deleting them.")
-    var dryRun = false
+    @OptionGroup var options: PruneOptions
 
     @Option(name: .shortAndLong, help: "Only VMs with the label KEY=VALUE.")
     var label: [KeyValue] = []
@@ -34,7 +29,9 @@ struct VMPruneCommand: ClientVerb {
 
     func perform(with client: CoveyClient) async throws -> Int32 {
         let unused = try await client.machines.list(labels: label.map).filter(VMPruneCommand.isUnused)
-        if !dryRun, !force, !unused.isEmpty, Standard.isTerminal(STDIN_FILENO) { try await confirm(unused) }
+        try await options.confirm {
+            unused.isEmpty ? nil : "\(unused.map(\.metadata.name).joined(separator: ", ")) with their disks"
+        }
         var deleted: [VirtualMachine] = []
         var code: Int32 = 0
         for machine in unused {
@@ -53,14 +50,9 @@ struct VMPruneCommand: ClientVerb {
 
     /// Returns false for a VM that has come into use since it was listed.
     private func delete(_ id: String, _ client: CoveyClient) async throws -> Bool {
-        if dryRun { return true }
+        if options.dryRun { return true }
         guard VMPruneCommand.isUnused(try await client.machines.get(id)) else { return false }
         try await client.finishShowing(try await client.machines.delete(id).operation, quiet: global.quiet)
         return true
-    }
-
-    private func confirm(_ machines: [VirtualMachine]) async throws {
-        let names = machines.map(\.metadata.name).joined(separator: ", ")
-        try await Confirmation.ask("Delete \(names) with their disks?", declined: "nothing was deleted")
     }
 }

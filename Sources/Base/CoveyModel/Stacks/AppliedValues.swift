@@ -1,0 +1,72 @@
+/// What a stack's file had when it was last applied. It tells the file's values from those that were set by hand.
+package struct AppliedValues: Hashable, Codable, Sendable {
+    /// The entries of each key. One that could be confidential is a digest.
+    package typealias Keys = [String: [String]]
+
+    private static let limit = ByteCount.kibibytes(512)
+
+    /// By `KIND/NAME`, such as `machines/web`.
+    package var resources: [String: Keys] = [:]
+
+    package init() {}
+
+    /// The kind in a key of ``resources``.
+    package static func kind(of resource: String) -> String { String(resource.prefix { $0 != "/" }) }
+
+    /// Errors: ``ErrorCode/invalid`` if it is too large to be stored.
+    package func check() throws(CoveyError) {
+        let texts = resources.flatMap { name, keys in [name] + keys.keys + keys.values.joined() }
+        guard texts.reduce(0, { $0 + Int64($1.utf8.count) + 4 }) > Self.limit.bytes else { return }
+        throw CoveyError(.invalid, "the keys of the stack take more than \(Self.limit)", remedy: "split the stack")
+    }
+
+    /// The same for a restored stack, or for a fork, whose members publish their ports on free ones.
+    package func renamed(_ names: StackNames, isFork: Bool) -> AppliedValues {
+        var renamed = AppliedValues()
+        for (resource, old) in resources {
+            let kind = Self.kind(of: resource)
+            let name = String(resource.dropFirst(kind.count + 1))
+            var keys = old
+            keys["volumes"] = old["volumes"]?.map { mount in
+                let volume = String(mount.prefix { $0 != ":" })
+                return names.volume(volume) + mount.dropFirst(volume.count)
+            }
+            if isFork, old["ports"] ?? old["clusterPorts"] != nil {
+                let ports = ((old["ports"] ?? []) + (old["clusterPorts"] ?? [])).compactMap { PublishedPort($0) }
+                let free = ports.map { PublishedPort(hostPort: 0, guestPort: $0.guestPort, transport: $0.transport) }
+                keys["ports"] = Set(free.map(\.description)).sorted()
+            }
+            let newName =
+                switch kind {
+                case "images": name
+                case "volumes": names.volume(name)
+                case _: names.name(name)
+                }
+            renamed.resources["\(kind)/\(newName)"] = keys
+        }
+        return renamed
+    }
+}
+
+/// Tells a file of a VM from one with other contents or another mode.
+package struct FileStamp: Hashable, Sendable {
+    package let mode: UInt32
+    package let sha256: [UInt8]
+
+    package init(mode: UInt32, sha256: [UInt8]) {
+        self.mode = mode
+        self.sha256 = sha256
+    }
+}
+
+/// What a plan needs to know beside the resources.
+package struct AppliedStack: Sendable {
+    package var values = AppliedValues()
+    /// By `KIND/NAME`, and then by the path in the guest.
+    package var files: [String: [String: FileStamp]] = [:]
+    /// What a new VM gets, by stack key.
+    package var defaults: [String: String] = [:]
+    package var isCluster = false
+
+    package init() {}
+}

@@ -1,0 +1,137 @@
+internal import CoveyClient
+internal import CoveyModel
+internal import CoveyStacks
+
+/// Has the daemon check every step of a plan, and changes nothing. A dry run and a real one both begin with it.
+struct StackRehearsal: Sendable {
+    private let application: StackApplication
+    /// The plan, with the restarts that the daemon has found necessary.
+    private(set) var plan: StackPlan
+    /// Whether the default kernel has to be imported first.
+    private(set) var lacksKernel = false
+    private var calls = StackCheck()
+    private var client: CoveyClient { application.client }
+
+    init(_ application: StackApplication) {
+        self.application = application
+        plan = application.plan
+    }
+
+    /// Errors: one that names every problem.
+    mutating func run() async throws {
+        guard !plan.isDone else { return }
+        var problems: [CoveyError] = []
+        var mayFreeRoom = false
+        let lastToStart = plan.steps.lastIndex { $0.action != .remove && $0.action != .keep } ?? 0
+        for (index, step) in plan.steps.enumerated() where step.action != .keep {
+            do {
+                if let scheduled = step.newSchedule { try await application.requireStore(of: scheduled) }
+                try await check(step, at: index, precedesOthers: index < lastToStart)
+            } catch let error as CoveyError where error.code != .unavailable && error.code != .cancelled {
+                // The daemon checks such a step against what is in use now, so it is checked again in its turn.
+                if !mayFreeRoom || error.code != .exhausted { problems.append(error.with(context: step.subject)) }
+            }
+            if step.mayFreeRoom { mayFreeRoom = true }
+        }
+        do { lacksKernel = try await client.stacks.check(application.stack, calls) } catch let error as CoveyError
+            where error.code != .unavailable && error.code != .cancelled
+        {
+            problems.append(error)
+        }
+        if let error = CoveyError(listing: problems) { throw error }
+    }
+
+    private mutating func check(_ step: StackStep, at index: Int, precedesOthers: Bool) async throws {
+        let resource = step.resource
+        let stack = application.stack
+        switch (resource.kind, step.action) {
+        case (_, .remove):
+            calls.deletedKinds.insert(resource.kind == .machines ? "vm" : resource.kind.singular)
+            if precedesOthers, resource.kind != .networks { note(step, specs: []) }
+        case (.networks, .create): calls.networks.append(resource.networkRequest(stack: stack))
+        case (.networks, _): calls.networkChanges.append((resource.name, step.networkChange))
+        case (.volumes, _):
+            guard let size = resource.size else { return }
+            let volume = StackCheck.PlannedVolume(name: resource.name, size: size, labels: resource.labels(stack))
+            if step.action == .create { calls.volumes.append(volume) } else { calls.volumeChanges.append(volume) }
+        case (.images, _): if let text = resource.text("pull") { _ = try ImageReference(text) }
+        case (.machines, .create): calls.machines.append(try await request(for: step))
+        case (.services, .create):
+            calls.services.append((resource.name, resource.serviceSettings, try await request(for: step)))
+        case (.machines, .replace):
+            let patch = try await application.patch(for: reduced(step), dryRun: true)
+            let planned = try await client.machines.replace(resource.name, patch, revision: step.revision, dryRun: true)
+            note(step, specs: [planned.subject.spec])
+        case (.machines, _): try await checkChange(step, at: index)
+        case (.services, _):
+            let known = reduced(step)
+            guard !known.otherDifferences.isEmpty else { return }
+            let spec = try await application.changeService(known, dryRun: true).spec
+            note(step, specs: Array(repeating: spec.current.machine, count: spec.replicas))
+        }
+    }
+
+    private mutating func checkChange(_ step: StackStep, at index: Int) async throws {
+        var change = reduced(step).machineChange
+        // A path that an earlier step frees may be used again.
+        for earlier in plan.steps[..<index] where earlier.resource.id == step.resource.id && !change.attach.isEmpty {
+            change.detach += earlier.machineChange.detach
+        }
+        // The daemon does not see a change to a network that is still to be created.
+        var keys = step.differences.map(\.field).filter { $0 == "networks" }
+        if !change.isEmpty {
+            let planned = try await client.machines.change(
+                step.resource.name, change, dryRun: true, revision: step.revision)
+            keys += planned.changes.filter { $0.applies != .now }.map(\.field)
+            note(step, specs: [planned.machine.spec])
+        }
+        try plan.steps[index].requireRestart(for: keys)
+    }
+
+    private mutating func note(_ step: StackStep, specs: [MachineSpec]) {
+        guard !step.isPartial else { return }
+        calls.outcomes.append(.init(name: step.resource.name, isService: step.resource.kind == .services, specs: specs))
+    }
+
+    /// The request for a new VM, without its files and without an image that does not exist yet.
+    private func request(for planned: StackStep) async throws -> MachineRequest {
+        var resource = planned.omitting { _, _ in false }.resource
+        resource.contents = []
+        guard try await application.isFetchedLater(resource.text("image") ?? "") else {
+            return try await application.request(for: resource)
+        }
+        var request = try resource.machineRequest(stack: application.stack)
+        for share in request.shares { _ = try SharePlace(named: share) }
+        request.image = ImageName.builtIn
+        request.imageHealth = nil
+        return request
+    }
+
+    /// The change of an existing VM or service, without the volumes and networks that do not exist yet.
+    private func reduced(_ step: StackStep) -> StackStep {
+        var reduced = step.omitting { key, item in
+            key == "volumes" && application.isPlanned(.volumes, VolumeMount(item)?.volume)
+        }
+        if step.resource.items("networks").contains(where: {
+            application.isPlanned(.networks, NetworkAttachment($0)?.network)
+        }) {
+            reduced.differences.removeAll { $0.field == "networks" }
+            // Without the new network, the VM may have none to publish its ports on.
+            if step.there?.items("networks").isEmpty == true {
+                reduced.differences.removeAll { ["ports", "clusterPorts", "extraHosts"].contains($0.field) }
+            }
+        }
+        return reduced
+    }
+}
+
+extension StackStep {
+    /// Whether a later step may get quota or capacity that this one gives up.
+    fileprivate var mayFreeRoom: Bool {
+        let keys = [
+            "ports", "clusterPorts", "cpus", "memory", "disk", "replicas", "node", "nodeLabels", "spread", "colocate",
+            "scratch",
+        ]
+        return action == .remove || differences.contains { keys.contains($0.field) }
+    }
+}

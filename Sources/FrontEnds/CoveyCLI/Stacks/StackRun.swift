@@ -1,0 +1,119 @@
+internal import CoveyClient
+internal import CoveyModel
+internal import CoveyStacks
+
+/// One `covey apply`: it plans, checks, stores what it is about to do, does it, and compares the result with the file.
+struct StackRun: Sendable {
+    private let file: Stack
+    private let permissions: StackPlan.Permissions
+    private let client: CoveyClient
+    private let quiet: Bool
+    /// Its values are those that the daemon has stored.
+    private var applied = AppliedStack()
+
+    init(_ file: Stack, _ permissions: StackPlan.Permissions, client: CoveyClient, quiet: Bool) {
+        self.file = file
+        self.permissions = permissions
+        self.client = client
+        self.quiet = quiet
+    }
+
+    /// - Parameter show: Prints the plan, before anything is changed and also if it is refused.
+    mutating func run(dryRun: Bool, show: (StackPlan) throws -> Void) async throws {
+        var rehearsal = StackRehearsal(application(try await plan(permissions)))
+        do { try await rehearsal.run() } catch {
+            try show(rehearsal.plan)
+            throw error
+        }
+        try show(rehearsal.plan)
+        guard !dryRun else { return }
+        var plan = rehearsal.plan
+        if try await application(plan).fetchImages() || rehearsal.lacksKernel {
+            if rehearsal.lacksKernel {
+                try await MissingKernel(request: MachineRequest(image: ImageName.builtIn), quiet: quiet).importAhead(
+                    client)
+            }
+            try await store(plan.applied { $0.resource.kind == .images }, onlyImages: true)
+            plan = try await checked(self.plan(permissions))
+        }
+        do { try await carryOut(plan) } catch {
+            // What it has created must be backed up in the right order too. The first failure is the one to report.
+            try? await application(plan).declare(file)
+            throw error
+        }
+        try await application(plan).declare(file)
+    }
+
+    private mutating func carryOut(_ first: StackPlan) async throws {
+        // A failure must not lose what the last file had, nor which VMs are to be started again.
+        try await store(first.applied { _ in false })
+        var plan = first
+        // A VM can inherit settings from its volumes, and learn only from a change that it needs a boot.
+        for round in 1...2 {
+            var done: Set<String> = []
+            do { try await application(plan).carryOut(done: &done) } catch {
+                try? await store(plan.applied { done.contains($0.resource.id) })
+                throw error
+            }
+            guard !plan.isDone else { break }
+            let rest = try await remainder(of: plan)
+            if rest.isDone { break }
+            guard round == 1, rest.steps.allSatisfy({ [.keep, .change].contains($0.action) }) else {
+                throw Self.mismatch(rest)
+            }
+            plan = try await checked(rest)
+            try await store(plan.applied { _ in false })
+        }
+        try await store(plan.applied { _ in true })
+    }
+
+    /// What still differs after a plan. The keys that the file has lost count too.
+    private func remainder(of plan: StackPlan) async throws -> StackPlan {
+        var state = try await client.stacks.applied(file.name, filesOf: workloadsWithFiles)
+        state.values = plan.applied { _ in false }.withoutRestarts
+        return try StackPlan(
+            file, there: try await client.stackResources(), applied: state,
+            .init(prunes: permissions.prunes, replaces: true))
+    }
+
+    private static func mismatch(_ rest: StackPlan) -> CoveyError {
+        let lines = rest.steps.filter { $0.action != .keep }.map { step in
+            let keys = step.differences.map(\.field) + (step.there?.pendingKeys ?? [])
+            return "\(step.subject) (\(keys.isEmpty ? step.action.rawValue : keys.joined(separator: ", ")))"
+        }
+        return CoveyError(
+            .conflict, "the stack still differs from its file: \(lines.joined(separator: ", "))",
+            remedy: "see the differences with --dry-run, and apply again")
+    }
+
+    private var workloadsWithFiles: [String] { file.resources.filter { !$0.contents.isEmpty }.map(\.name) }
+
+    private mutating func plan(_ permissions: StackPlan.Permissions) async throws -> StackPlan {
+        applied = try await client.stacks.applied(file.name, filesOf: workloadsWithFiles)
+        let plan = try StackPlan(file, there: try await client.stackResources(), applied: applied, permissions)
+        try plan.applied { _ in false }.check()
+        try StackDeclaration(file).check()
+        return plan
+    }
+
+    private func checked(_ plan: StackPlan) async throws -> StackPlan {
+        var rehearsal = StackRehearsal(application(plan))
+        try await rehearsal.run()
+        return rehearsal.plan
+    }
+
+    private mutating func store(_ planned: AppliedValues, onlyImages: Bool = false) async throws {
+        var values = planned
+        if onlyImages {
+            let images = planned.resources.filter { AppliedValues.kind(of: $0.key) == StackKind.images.rawValue }
+            values.resources = applied.values.resources.merging(images) { $1 }
+        }
+        guard values != applied.values else { return }
+        try await client.stacks.setApplied(file.name, values)
+        applied.values = values
+    }
+
+    private func application(_ plan: StackPlan) -> StackApplication {
+        StackApplication(stack: file.name, client: client, quiet: quiet, plan: plan)
+    }
+}
