@@ -18,11 +18,13 @@ struct HistoryTests {
         let first = Self.setting("COVEY_HISTORY") ?? (isSoak ? TestSeed.value >> 16 : 1)
         let count = Self.setting("COVEY_HISTORIES") ?? (Self.setting("COVEY_HISTORY") != nil ? 1 : isSoak ? 50 : 4)
         var (successes, shortened) = ([String: Int](), Set<Violation.Rule>())
+        let omitted =
+            getenv("COVEY_HISTORY_WITHOUT").map { String(cString: $0).split(separator: ",").map(String.init) } ?? []
         for seed in first..<first + count {
             let hosts = [3, 3, 4, 5][Int(seed % 4)]
             let start = ContinuousClock.now
             var history = try await SimulatedFleet.with(hosts: hosts) {
-                try await History.generate(seed: seed, steps: 50, on: $0)
+                try await History.generate(seed: seed, steps: 50, without: Set(omitted), on: $0)
             }
             print(
                 "history \(seed): \(history.count) steps, \(start.duration(to: .now)) \(history.violation?.message ?? "ok")"

@@ -18,46 +18,27 @@ enum MethodCoverage {
             """
             VirtualMachines/Logs Streams/Pack Registries/Export Registries/CheckLogin Snapshots/Export Tasks/Logs
             Tasks/Download System/RecentLog Registries/Push Files/Stat Files/List Files/Read Files/Watch
-            Files/CreateWatcher Files/ReadWatcher Files/DeleteWatcher Volumes/Export
+            Files/CreateWatcher Files/ReadWatcher Files/DeleteWatcher Volumes/Export Backups/Verify
             """
         ),
         (
             "they need a registry, mirror, catalog or exported file, and then store data as register and create do",
             "Images/Build Images/PullEntry Registries/Pull Snapshots/ImportSnapshot Volumes/ImportVolume"
         ),
-        (
-            "they name or delete data by rules that the ledger of unique names cannot follow",
-            "VirtualMachines/Rename Images/Tag Images/Rename Images/Prune Operations/Cancel"
-        ),
-        (
-            "the disks of tasks and of idle VMs are disposable; ClusterSimulationTests runs tasks under faults",
-            "Tasks/Submit Tasks/Cancel Tasks/Retry Tasks/Delete Pools/Resize"
-        ),
+        ("they change only a name, and refuse one that is taken", "VirtualMachines/Rename Images/Rename"),
         (
             "they change only records that hold and place no data",
             """
-            Kernels/SetDefault Networks/Create Networks/Update Networks/Delete System/SetLogLevel Tenants/Create
-            Tenants/Delete Tenants/SetQuota Tenants/SetReach Images/Share Kernels/Share Auth/RotateCA Tokens/Create
+            Kernels/SetDefault Networks/Create Networks/Update Networks/Delete System/SetLogLevel
+            Tenants/SetQuota Tenants/SetReach Images/Share Kernels/Share Auth/RotateCA Tokens/Create
             Tokens/Delete Roles/Create Roles/Delete Roles/Grant Roles/Revoke Cluster/CreateToken Cluster/DeleteToken
             """
         ),
-        (
-            "they change no disk; SecretTests and LongSecretTests run them",
-            "Secrets/Create Secrets/Update Secrets/Delete Secrets/RotateKey"
-        ),
-        (
-            "they need restic, and change no existing disk; BackupTests and LongBackupTests run them",
-            "Backups/RemoveStore Backups/Verify"
-        ),
-        (
-            "the ledger cannot follow a whole stack; the stack scenarios of HistoryTests run them under power cuts",
-            "Stacks/Declare Backups/CreateStack Backups/ScheduleStack Backups/RestoreStack Backups/RestoreVolumes"
-        ),
+        ("it changes no value; SecretTests and LongSecretTests run it", "Secrets/RotateKey"),
         ("it only refuses removals; HistoryTests/removalIsUndone runs it", "Volumes/Protect"),
-        ("it gives up what the histories demand; HistoryTests/unreplicatedWriter runs it", "Volumes/Unprotect"),
         (
             "they need etcd members and the CA, which simulated hosts lack; LongClusterTests runs them",
-            "Cluster/Initialize Cluster/Leave Cluster/RotateCA"
+            "Cluster/Initialize Cluster/RotateCA"
         ),
     ]
 

@@ -32,12 +32,14 @@ struct SimulatedDaemon: Sendable {
         func join(at address: NodeAddress, enroll: (String, Bool) async throws -> Enrollment) throws {
             throw unsupported
         }
-        func reset() throws { throw unsupported }
+        /// The daemon restarts by itself once its node has no record.
+        func reset() {}
         func removeMember(of node: Node) throws { try etcd.remove(node.metadata.name) }
         func probe(_ node: Node, mtu: Int) -> [Finding] { [] }
         func signer() throws -> any ClusterSigner { throw unsupported }
     }
 
+    static let trashTime = Duration.seconds(300)
     private static let reactor = Result { try Reactor() }
     private static let timeout = 11
 
@@ -115,7 +117,7 @@ struct SimulatedDaemon: Sendable {
             makeHostKey: { SSHKeyPair(seed: Array(0..<32), publicKey: Array(32..<64), check: 1, comment: "") })
         host.backups = node.backups
         host.secretKeys = secretKeys
-        host.settings.trashTime = .seconds(300)
+        host.settings.trashTime = Self.trashTime
         host.diskLeft = { [paths] in try freeSpace(in: paths.machines) }
         return host
     }

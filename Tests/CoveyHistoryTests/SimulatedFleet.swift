@@ -29,7 +29,9 @@ final class SimulatedFleet: Fleet {
     private let launched = Mutex<[Task<Void, Never>]>([])
 
     var materials: Materials {
-        Materials(image: "\(directory)/image", kernel: "\(directory)/kernel", diskMebibytes: 16, isSimulated: true)
+        Materials(
+            image: "\(directory)/image", kernel: "\(directory)/kernel", diskMebibytes: 16, isSimulated: true,
+            trashTime: SimulatedDaemon.trashTime)
     }
 
     var now: Timestamp { etcd.now }
@@ -222,6 +224,9 @@ final class SimulatedFleet: Fleet {
         records.snapshots = try await repositories.snapshots.list().items
         records.services = try await repositories.services.list().items
         records.pools = try await repositories.pools.list().items
+        records.stackRecords = try await repositories.stacks.list().items
+        records.tasks = try await repositories.tasks.list().items.map(\.metadata.name).sorted()
+        records.secrets = try await repositories.secrets.list().items.map(\.metadata.name).sorted()
         if withOperations { records.operations = try await repositories.operations.list().items }
         return records
     }
@@ -239,10 +244,11 @@ final class SimulatedFleet: Fleet {
         case .start: node.start()
         case .cut, .reconnect: node.change(isCut: event == .cut)
         case .slowDown, .speedUp: node.isSlow.store(event == .slowDown, ordering: .sequentiallyConsistent)
-        case .fillDisk:
+        case .fillDisk, .crowdDisk:
             var facts = statvfs()
             try check("statvfs", node.root) { statvfs(node.root, &facts) }
-            try resize(node, "nr_blocks=\(max(1, facts.f_blocks - facts.f_bfree))")
+            let spare = event == .crowdDisk ? UInt(ByteCount.mebibytes(1536).bytes) / facts.f_frsize : 0
+            try resize(node, "nr_blocks=\(max(1, facts.f_blocks - facts.f_bfree + spare))")
         case .freeDisk: try resize(node, Self.capacity)
         }
         try await rest()

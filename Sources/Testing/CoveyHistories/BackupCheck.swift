@@ -17,6 +17,8 @@ struct BackupCheck {
         isRestored = true
     }
 
+    mutating func forget(_ volume: VolumeID) { scheduled.remove(volume) }
+
     mutating func observe(_ records: Records) {
         for machine in records.machines {
             writers[machine.metadata.id, default: []].formUnion(machine.writtenVolumes)

@@ -10,6 +10,8 @@ struct CopyCheck {
         records.volumes.filter { records.host(nodes[$0.metadata.id]) == host }.map(\.metadata.name)
     }
 
+    mutating func forget(_ volume: VolumeID) { nodes[volume] = nil }
+
     /// - Parameter faulty: The hosts that have had a fault since the last call.
     mutating func run(_ records: Records, after old: Records, faulty: Set<String>, files: () -> HostFiles)
         throws(Violation)

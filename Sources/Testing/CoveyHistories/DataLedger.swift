@@ -33,7 +33,10 @@ struct DataLedger {
     /// Notes what a command is about to do.
     mutating func expect(_ effect: Step.Effect, in records: Records) {
         switch effect {
-        case .nothing: break
+        case .nothing, .prunes, .protects, .unprotects: break
+        case .overwrites(let name, let source):
+            let markers = allowed(source)
+            resources[name]?.contents.admit(markers)
         case .creates(let name, let source):
             resources[name] = Resource(contents: DiskContents(source.map(allowed) ?? [""]))
             for mount in source.flatMap(records.machine)?.spec.writableVolumes ?? [] {
@@ -51,16 +54,32 @@ struct DataLedger {
                 expect(.creates(name, copying: original), in: records)
             }
         case .removesStack(let stack):
-            let owned = records.machines.filter { $0.metadata.labels.stackName == stack }
-            let volumes = records.volumes.filter { $0.metadata.labels.stackName == stack }.map(\.metadata.name)
-            let anonymous = owned.flatMap(\.spec.declaredVolumes).filter(\.anonymous).map(\.volume)
-            for name in owned.map(\.metadata.name) + volumes + anonymous { expect(.deletes(name), in: records) }
+            for name in records.belongings(of: stack) { expect(.deletes(name), in: records) }
         case .reverts(let name, let snapshot):
             for disk in records.machine(name).map(records.disks)?.values ?? [:].values {
                 let markers = disk == name ? allowed(snapshot) : resources[snapshot]?.volumes[disk]
                 resources[disk]?.contents.admit(markers)
             }
         }
+    }
+
+    /// A revert has succeeded, so the disks hold what the snapshot has. Returns those that it has overwritten.
+    mutating func noteRevert(of name: String, to snapshot: String, in records: Records) -> [String] {
+        (records.machine(name).map(records.disks)?.values.sorted() ?? []).filter { disk in
+            guard let markers = disk == name ? allowed(snapshot) : resources[snapshot]?.volumes[disk] else {
+                return false
+            }
+            resources[disk]?.contents.narrow(to: markers)
+            return true
+        }
+    }
+
+    /// A backup may bring back anything that a volume has held.
+    mutating func admitEarlier(_ name: String) { resources[name]?.contents.admitReplica(takenAt: nil) }
+
+    /// An entry of the trash comes back with these markers; nil is any.
+    mutating func noteReturn(of markers: Set<String>?, as name: String) {
+        resources[name] = Resource(contents: DiskContents(markers))
     }
 
     /// `node rm --force` has listed it, so it may be lost or start from older data.
@@ -141,6 +160,7 @@ struct DataLedger {
         for name in records.byproducts where resources[name] == nil {
             resources[name] = Resource(contents: DiskContents(nil), isExpendable: true)
         }
+        for name in records.expiring { resources[name]?.isExpendable = true }
         let listed = Set(Self.items(in: records).map(\.name))
         let expendable = records.expendable
         for (name, resource) in resources where resource.isExpendable && !expendable.contains(name) {
@@ -178,7 +198,7 @@ struct DataLedger {
         }
     }
 
-    private func allowed(_ name: String) -> Set<String>? { resources[name]?.contents.allowed }
+    func allowed(_ name: String) -> Set<String>? { resources[name]?.contents.allowed }
 
     private static func items(in records: Records) -> [(name: String, id: String, isReady: Bool, isDisk: Bool)] {
         func item<T>(_ metadata: Metadata<T>, _ isReady: Bool, isDisk: Bool = false) -> (String, String, Bool, Bool) {

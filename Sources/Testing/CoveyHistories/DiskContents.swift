@@ -30,6 +30,9 @@ struct DiskContents {
         writes += (markers ?? []).map { Write(marker: $0, at: nil) }
     }
 
+    /// It was overwritten with one of some markers that were admitted before.
+    mutating func narrow(to markers: Set<String>) { if allowed != nil { allowed = markers } }
+
     /// It may have been replaced by a replica that was taken at this time or later.
     mutating func admitReplica(takenAt: Timestamp?) {
         let first = writes.lastIndex { write in write.at.flatMap { at in takenAt.map { at < $0 } } == true }

@@ -13,6 +13,11 @@ struct Draw {
     /// The records at the time of the backup.
     var backup: Records?
     var mayHaveLeaks = false
+    var hasVolumeBackup = false
+    /// The hosts whose trash must have an entry.
+    var trashHosts: [String] = []
+    /// The last version of the stack file that is edited.
+    var stackFile: StackFile?
     private var count = 0
 
     init(seed: UInt64, materials: Materials) { (random, self.materials) = (SeededGenerator(seed: seed), materials) }
@@ -25,6 +30,12 @@ struct Draw {
     }
 
     func require(_ condition: Bool) throws { if !condition { throw Inapplicable() } }
+
+    /// Selects among what exists when the step is carried out.
+    mutating func choice() throws -> Int { try pick(Array(0..<12)) }
+
+    /// The option of a removal that skips the trash, or none.
+    mutating func purge() -> String { chance(20) ? "--purge" : "" }
 
     /// A name that is never used again.
     mutating func name(_ prefix: String) -> String {
@@ -50,7 +61,8 @@ struct Draw {
         -> VirtualMachine
     {
         let fitting = records.machines.filter {
-            $0.spec.service == nil && (phases.isEmpty || phases.contains($0.status.phase)) && matches($0)
+            $0.spec.service == nil && $0.spec.task == nil && (phases.isEmpty || phases.contains($0.status.phase))
+                && matches($0)
         }
         return try reachable(fitting.sorted { $0.metadata.name < $1.metadata.name }, on: \.status.node)
     }

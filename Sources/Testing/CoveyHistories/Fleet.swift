@@ -49,15 +49,21 @@ package struct Materials: Sendable {
     package let kernel: String
     let diskMebibytes: Int
     let isSimulated: Bool
+    /// How long the trash keeps an entry.
+    let trashTime: Duration
 
     /// - Parameters:
     ///   - diskMebibytes: The size of new root disks and volumes.
     ///   - isSimulated: Whether the hosts' disks can be filled, and their links slowed.
-    package init(image: String, kernel: String, diskMebibytes: Int, isSimulated: Bool) {
+    ///   - trashTime: How long the trash keeps an entry.
+    package init(
+        image: String, kernel: String, diskMebibytes: Int, isSimulated: Bool, trashTime: Duration = .seconds(86400)
+    ) {
         self.image = image
         self.kernel = kernel
         self.diskMebibytes = diskMebibytes
         self.isSimulated = isSimulated
+        self.trashTime = trashTime
     }
 }
 
@@ -70,6 +76,7 @@ package enum HostEvent: String, Sendable {
     case cut = "cut off from etcd"
     case reconnect = "reconnect to etcd"
     case fillDisk = "fill the disk"
+    case crowdDisk = "leave 1.5 GiB free on the disk"
     case freeDisk = "free the disk"
     case slowDown = "slow down the copies that it sends"
     case speedUp = "send copies at full speed"
@@ -111,6 +118,12 @@ package struct Records: Sendable {
 
     /// The services.
     package var services: [ReplicatedService] = []
+    /// The stacks that have a record.
+    package var stackRecords: [StackRecord] = []
+    /// The names of the tasks.
+    package var tasks: [String] = []
+    /// The names of the secrets.
+    package var secrets: [String] = []
     /// The operations. Only the end of a history looks at them.
     package var operations: [Operation] = []
 
@@ -142,6 +155,9 @@ package struct Violation: Error, Sendable {
         case runsOnce = "a VM runs at most once"
         case keepsWrites = "only a crash loses writes, and only those after the reported replica"
         case keepsLastCopy = "a last copy is deleted only by a command that names or lists it"
+        case keepsData = "data that no command has purged is in the trash, until its time ends or an event evicts it"
+        case keepsNeeded = "a volume stays while it is protected, or while a VM or a service needs it"
+        case doesWhatItPrints = "a command that exits with 0 did what it printed"
         case keepsReplica = "planned work leaves a replicated VM or volume its replica"
         case keepsBackups = "a volume's backups continue, whichever VM has it"
         case expiresBackups = "a volume's old backups expire, whichever VM made them"

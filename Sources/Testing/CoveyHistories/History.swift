@@ -28,18 +28,24 @@ package struct History: Sendable, CustomStringConvertible {
     }
 
     /// Draws steps from a seed and runs them, until one of the limits is reached.
+    ///
+    /// - Parameter omitted: The names of verbs that are not drawn, to look past a known fault.
     package static func generate(
-        seed: UInt64, steps: Int, until end: ContinuousClock.Instant? = nil, on fleet: any Fleet
+        seed: UInt64, steps: Int, until end: ContinuousClock.Instant? = nil, without omitted: Set<String> = [],
+        on fleet: any Fleet
     ) async throws -> History {
         var draw = Draw(seed: seed, materials: fleet.materials)
-        let verbs = Verb.all.filter { $0.isEssential || draw.chance(65) }
-        let weighted = verbs.flatMap { repeatElement($0, count: $0.weight) }
+        let verbs = Verb.all.filter { $0.isEssential || draw.chance(65) }.filter { !omitted.contains($0.name) }
+        // Every other history dwells on stacks and removals, which need several steps to go wrong.
+        let favoured = seed.isMultiple(of: 2) ? Set((Verb.stacks + Verb.removals).map(\.name)) : []
+        let weighted = verbs.flatMap { repeatElement($0, count: $0.weight * (favoured.contains($0.name) ? 3 : 1)) }
         return try await run(on: fleet) { history, state in
             guard history.count < steps, end.map({ .now < $0 }) != false else { return nil }
             draw.records = state.records
             draw.hosts = state.hosts
             draw.backup = state.backedUp
             draw.mayHaveLeaks = state.mayHaveLeaks
+            draw.trashHosts = state.trash.owed.map(\.host).filter { state.hosts[$0]?.isServing == true }
             while true {
                 guard let verb = try? draw.pick(weighted), let step = try? verb.make(&draw) else { continue }
                 return (verb.name, step)

@@ -32,6 +32,16 @@ package struct HostFiles {
         return found
     }
 
+    /// The markers of the files that a host's trash has for an id. A file without one gives the empty marker.
+    func markersInTrash(of id: String, on host: String) -> Set<String> {
+        let found = paths.filter { $0.hasPrefix("\(host)/") && Self.isInTrash($0) && $0.contains(id) }
+        return Set(
+            found.filter { !$0.hasSuffix(".json") }.map { path in
+                path.hasSuffix("/volume.img")
+                    ? Self.marker(in: (try? SimulatedDisk.firstSector(of: "\(directory)/\(path)")) ?? []) : ""
+            })
+    }
+
     /// Whether a file's path has an id in it.
     func has(_ id: String, under prefix: String = "") -> Bool {
         paths.contains {

@@ -7,7 +7,10 @@ extension Operator {
     mutating func replace(_ replacement: Step.Replacement, on host: String) async throws -> Reply? {
         let path = "\(fleet.directory)/stack.yaml"
         if let file = replacement.file { try writeFileAtomically(path, Array(file.utf8)) }
-        if let old = replacement.old { ledger.expect(.deletes(old), in: records) }
+        if let old = replacement.old {
+            ledger.expect(.deletes(old), in: records)
+            trash.dispose(of: old)
+        }
         let cut = hosts.values.allSatisfy(\.isHealthy) ? replacement.cut : nil
         if let cut {
             // Each may be replaced and fail over within this one step.
@@ -27,14 +30,16 @@ extension Operator {
     }
 
     /// Adds the backup store, or moves it to another directory.
-    func addStore(at directory: String, on host: String) async throws -> Reply? {
+    mutating func addStore(at directory: String, on host: String) async throws -> Reply? {
         let password = "\(fleet.directory)/password"
         try writeFileAtomically(password, Array("history".utf8))
         let words = [
             "backup", "store", "add", "store0", "\(fleet.directory)/\(directory)", "--replace", "--password-file",
             password,
         ]
-        return try await run(Step(host: host, action: .covey(words, .nothing)))
+        let reply = try await run(Step(host: host, action: .covey(words, .nothing)))
+        if reply?.code == 0 { store = directory }
+        return reply
     }
 
     /// The backups in the store; nil if no host can list them.

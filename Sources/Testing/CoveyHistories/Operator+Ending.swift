@@ -10,6 +10,12 @@ extension Operator {
         try await removeLostHost()
         try await awaitRecovery()
         try await check()
+        for task in records.tasks { try await deliver(["task", "rm", "-f", task]) }
+        for stack in records.stackRecords {
+            let name = stack.metadata.name
+            if stack.spec.fork?.expiresAt != nil { try await deliver(["stack", "set", name, "--ttl", "none"]) }
+            if stack.spec.backups != nil { try await deliver(["backup", "schedule", "--stack", name, "--off"]) }
+        }
         for pool in records.pools {
             try await deliver(["pool", "rm", pool.metadata.name])
         }
@@ -26,6 +32,13 @@ extension Operator {
         try await check()
         for machine in records.machines where machine.spec.protected {
             try await deliver(["vm", "protect", "--off", machine.metadata.name])
+        }
+        trash.protected = []
+        for volume in records.volumes where hasProtected {
+            try await deliver(["volume", "protect", "--off", volume.metadata.name])
+        }
+        for volume in records.volumes where volume.metadata.tenant != "\(Tenant.standard)" {
+            try await deliver(["volume", "rm", volume.metadata.name, "--tenant", volume.metadata.tenant])
         }
         let doomed = [
             (["vm", "rm", "-f"], records.machines.map(\.metadata.name)),

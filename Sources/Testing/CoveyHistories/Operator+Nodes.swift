@@ -23,7 +23,7 @@ extension Operator {
 
     mutating func remove(_ node: String, force: Bool, _ step: Step) async throws -> Reply? {
         guard !hosts.contains(where: { $0.value.isLost && $0.key != node }) else { return nil }
-        guard force else { return hosts[node]?.isLost == true ? nil : try await run(step) }
+        guard force else { return hosts[node]?.isLost == true ? nil : try await removeEmpty(node, step) }
         guard hosts[node]?.isOn == false, hasQuorum, hosts[step.host]?.isServing == true else { return nil }
         let machines = records.machines(on: node)
         for name in machines.filter(\.spec.protected).map(\.metadata.name) {
@@ -51,6 +51,17 @@ extension Operator {
         return reply
     }
 
+    private mutating func removeEmpty(_ node: String, _ step: Step) async throws -> Reply? {
+        let reply = try await run(step)
+        guard try await read()?.members.contains(node) == false else { return reply }
+        let time = fleet.materials.trashTime
+        if let lost = trash.owed.first(where: { $0.host == node && fleet.now < $0.seenAt.advanced(by: time) }) {
+            throw Violation(.keepsData, "\(node) has left with \(lost.kind) \(lost.name) in its trash")
+        }
+        trash.forget(node)
+        return reply
+    }
+
     /// What must outlast a failover. A service may replace its VM at any time, but keeps the volumes.
     ///
     /// An inherited replica has no root disk, and the creation of its VM fails if the image is lost with the node.
@@ -62,6 +73,7 @@ extension Operator {
     private mutating func force(_ node: String, _ step: Step) async throws -> Reply? {
         let names = records.held(by: node) + records.images.map(\.metadata.name) + records.kernels.map(\.metadata.name)
         guard let reply = try await run(step) else { return nil }
+        if reply.code == 0 || reply.code == nil { trash.forget(node) }
         for name in names where reply.code == nil || reply.mentions(name) {
             for disk in records.machine(name).map(records.disks)?.values ?? [:].values { ledger.abandon(disk) }
             ledger.abandon(name)

@@ -9,6 +9,13 @@ struct Operator {
     private(set) var records = Records()
     var ledger = DataLedger()
     var moves = MoveCheck()
+    var trash = TrashCheck()
+    /// The copies of stacks whose fork has failed. What they hold was never acknowledged.
+    var unfinished: Set<String> = []
+    /// Whether a volume may be protected.
+    var hasProtected = false
+    /// The directory of the backup store.
+    var store = ""
     private(set) var copies = CopyCheck()
     private var backups = BackupCheck()
     private var services = ServiceCheck()
@@ -38,17 +45,34 @@ struct Operator {
 
     /// Carries out a step, unless it makes no sense in this state. Returns nil if it did not run a command.
     mutating func perform(_ step: Step) async throws -> Reply? {
+        guard step.crowdsDisks else { return try await carryOut(step) }
+        let crowded = records.members.filter { hosts[$0]?.isHealthy == true }
+        for host in crowded { try await apply(.crowdDisk, to: host) }
+        let reply = try await carryOut(step)
+        try await fleet.pass(.seconds(2))
+        for host in crowded { try await apply(.freeDisk, to: host) }
+        return reply
+    }
+
+    /// A command has ended the replication and the backups of a volume.
+    mutating func giveUpCopies(of volume: VolumeID) {
+        copies.forget(volume)
+        backups.forget(volume)
+    }
+
+    private mutating func carryOut(_ step: Step) async throws -> Reply? {
         let host = step.host
         switch step.action {
-        case .covey(_, let effect):
-            ledger.expect(effect, in: records)
-            let reply = try await run(step)
-            if case .forksStack(let stack, let copy) = effect, reply?.code != 0 {
-                for name in records.names(ofStack: stack, as: copy).values {
-                    ledger.expect(.deletes(name), in: records)
-                }
-            }
-            return reply
+        case .covey(_, let effect): return try await command(step, effect)
+        case .feed(let text, let words, let effect): return try await feed(text, to: words, effect, on: host)
+        case .apply(let file): return try await apply(file, on: host)
+        case .restoreVolumes(let choice, let discards):
+            return try await restoreVolumes(choice, discards: discards, on: host)
+        case .takeFromTrash(let choice, let name): return try await takeFromTrash(choice, as: name, on: host)
+        case .removeTenant(let name): return try await removeTenant(name, on: host)
+        case .removeStore: return try await removeStore(on: host)
+        case .cancelOperation(let choice): return try await cancelOperation(choice, on: host)
+        case .leave: return try await remove(host, force: false, step)
         case .launch(let words):
             if hosts[host]?.isServing == true, hasQuorum { try await fleet.launch(words, on: host) }
         case .replace(let replacement): return try await replace(replacement, on: host)
@@ -100,6 +124,7 @@ struct Operator {
             moves = MoveCheck()
             copies = CopyCheck()
             backups.noteRestore()
+            trash.noteRestore()
             _ = try await observe(checksMoves: false)
         }
         return nil
@@ -111,6 +136,7 @@ struct Operator {
         try await eventually { me in
             let files = HostFiles(of: me.fleet.hosts, in: me.fleet.directory)
             try me.ledger.checkCopies(me.records, files)
+            try await me.checkTrash(files)
             try StatusCheck(fleet: me.fleet, records: me.records, hosts: me.hosts, files: files).run()
             try await me.checkBackups()
             // No earlier: a fenced node is ready again a moment before its VMs have restarted or failed over.
@@ -154,6 +180,7 @@ struct Operator {
 
     private mutating func observe(checksMoves: Bool = true) async throws -> Bool {
         if let violation = try fleet.violation() { throw violation }
+        let start = fleet.now
         guard hasQuorum, let new = try await read() else { return false }
         if checksMoves { try moves.run(new, after: records, crashed: faulty) }
         try services.run(new, isCalm: faulty.isEmpty && hosts.values.allSatisfy(\.isHealthy))
@@ -162,6 +189,7 @@ struct Operator {
         }
         backups.observe(new)
         ledger.observe(new, after: records)
+        let old = records
         records = new
         for machine in records.machines where machine.status.phase == .running {
             guard let host = records.host(machine.status.node), hosts[host]?.isServing == true,
@@ -172,11 +200,13 @@ struct Operator {
                 try ledger.check(marker, on: disk, of: machine.metadata.name, at: fleet.now)
             }
         }
+        try trash.observe(new, after: old, ledger, at: start)
+        for name in unfinished.flatMap(new.belongings) { trash.dispose(of: name) }
         return true
     }
 
     /// A host that was a member at the last look may have been removed since.
-    private func read() async throws -> Records? {
+    func read() async throws -> Records? {
         for host in fleet.hosts where hosts[host]?.isServing == true {
             if let records = try await fleet.records(from: host, withOperations: false) { return records }
         }
@@ -184,8 +214,14 @@ struct Operator {
     }
 
     func run(_ step: Step) async throws -> Reply? {
-        hosts[step.host]?.isServing == true && hasQuorum || step.words.first == "system"
-            ? try await fleet.covey(step.words, on: step.host) : nil
+        guard hosts[step.host]?.isServing == true && hasQuorum || step.words.first == "system" else { return nil }
+        let reply = try await fleet.covey(step.words, on: step.host)
+        if reply.code == 0 { try await checkClaims(of: step, reply) }
+        return reply
+    }
+
+    func run(_ line: String, on host: String) async throws -> Reply? {
+        try await run(Step(host: host, action: .covey(line.split(separator: " ").map(String.init), .nothing)))
     }
 
     private mutating func write(_ marker: String, to disk: String, of vm: String) async throws {

@@ -19,9 +19,51 @@ extension Records {
             + machines.flatMap(\.spec.volumes).filter(\.anonymous).map(\.volume)
     }
 
+    /// The names of all that a command can create or delete.
+    var names: Set<String> {
+        let disks = machines.map(\.metadata.name) + volumes.map(\.metadata.name) + snapshots.map(\.metadata.name)
+        return Set(disks + images.map(\.metadata.name) + kernels.map(\.metadata.name) + secrets)
+    }
+
+    /// The ids of the VMs, volumes and snapshots.
+    var dataIDs: Set<String> {
+        let disks = machines.map(\.metadata.id.description) + volumes.map(\.metadata.id.description)
+        return Set(disks + snapshots.map(\.metadata.id.description))
+    }
+
+    /// The VMs and services that need a volume, and are not being deleted.
+    func users(ofVolume id: String) -> Set<String> {
+        func uses(_ spec: MachineSpec) -> Bool { spec.volumeIDs.contains { "\($0)" == id } }
+        let machines = machines.filter { !$0.spec.deleting && uses($0.spec) }.map { "vm \($0.metadata.name)" }
+        let services = services.filter { !$0.spec.deleting && uses($0.spec.current.machine) }
+        return Set(machines + services.map { "service \($0.metadata.name)" })
+    }
+
+    /// The VMs and volumes that a stack has created.
+    func belongings(of stack: String) -> [String] {
+        let owned = machines.filter { $0.metadata.labels.stackName == stack }
+        let anonymous = owned.flatMap(\.spec.declaredVolumes).filter(\.anonymous).map(\.volume)
+        return owned.map(\.metadata.name) + anonymous
+            + volumes.filter { $0.metadata.labels.stackName == stack }.map(\.metadata.name)
+    }
+
+    /// What a command names for removal.
+    func removed(by effect: Step.Effect) -> [String] {
+        switch effect {
+        case .deletes(let name): [name]
+        case .removesStack(let stack): belongings(of: stack)
+        default: []
+        }
+    }
+
+    /// The VMs and volumes of the copies that have a TTL, or that it is removing.
+    var expiring: [String] {
+        stackRecords.filter { $0.spec.fork?.expiresAt != nil }.flatMap { belongings(of: $0.metadata.name) }
+    }
+
     /// What the cluster may delete without a further command.
     var expendable: Set<String> {
-        var names: Set<String> = []
+        var names = Set(expiring)
         for machine in machines {
             let spec = machine.spec
             let expires = spec.expiresAt != nil && spec.isDeletedAtExpiry

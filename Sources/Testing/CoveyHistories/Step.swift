@@ -12,6 +12,14 @@ struct Step: Sendable, CustomStringConvertible {
         case reverts(String, to: String)
         case forksStack(String, as: String)
         case removesStack(String)
+        /// Deletes those that it prints.
+        case prunes(among: [String])
+        /// Gives a name the content of another.
+        case overwrites(String, with: String)
+        /// Sets or removes the protection of the volume that it names.
+        case protects(Bool)
+        /// Ends the replication and the backups of the volume that it names.
+        case unprotects
     }
 
     /// Commands that put a new VM in the place of another. They end with the first that fails.
@@ -41,7 +49,19 @@ struct Step: Sendable, CustomStringConvertible {
         case replace(Replacement)
         /// Points the backup store to a new directory.
         case addStore(String)
+        case removeStore
         case covey([String], Effect)
+        /// A command that reads a text.
+        case feed(String, [String], Effect)
+        case apply(StackFile)
+        /// Restores the volumes of one of the backups over the live ones.
+        case restoreVolumes(choice: Int, discards: Bool)
+        /// Restores one of the entries of the host's trash, or purges it if there is no name.
+        case takeFromTrash(choice: Int, as: String?)
+        /// Creates a tenant with a volume, and removes both.
+        case removeTenant(String)
+        case cancelOperation(choice: Int)
+        case leave
         /// A command that is left running.
         case launch([String])
         case write(marker: String, disk: String, vm: String)
@@ -63,11 +83,22 @@ struct Step: Sendable, CustomStringConvertible {
 
     let host: String
     let action: Action
+    /// Whether the disks of all hosts are nearly full during it.
+    var crowdsDisks = false
 
     /// The command that it runs, if it is one.
     var words: [String] {
         switch action {
-        case .covey(let words, _), .launch(let words): words
+        case .covey(let words, _), .launch(let words), .feed(_, let words, _): words
+        case .apply(let file): ["apply", "--replace", "--prune", "-f", "\(file.stack).yaml"]
+        case .restoreVolumes(let choice, let discards):
+            ["backup", "restore", "BACKUP-\(choice)", "--replace"] + (discards ? ["--discard"] : [])
+        case .takeFromTrash(let choice, let name?): ["trash", "restore", "ENTRY-\(choice)", "--as", name]
+        case .takeFromTrash(let choice, nil): ["trash", "purge", "ENTRY-\(choice)"]
+        case .removeTenant(let name): ["tenant", "rm", name]
+        case .cancelOperation(let choice): ["operation", "cancel", "OPERATION-\(choice)"]
+        case .removeStore: ["backup", "store", "rm", "store0"]
+        case .leave: ["cluster", "leave"]
         case .drain(let node): ["node", "drain", node]
         case .remove(let node, let force): ["node", "rm"] + (force ? ["--force", node] : [node])
         case .interrupt(let vm, let target, let mode, _, _): ["vm", "migrate", vm, "--to", target, "--mode", mode]
@@ -82,7 +113,7 @@ struct Step: Sendable, CustomStringConvertible {
     }
 
     var description: String {
-        let command = "\(host)$ covey \(words.joined(separator: " "))"
+        let command = "\(host)$ covey \(words.joined(separator: " "))" + (crowdsDisks ? "  # on nearly full disks" : "")
         return switch action {
         case .write(let marker, let disk, let vm): "\(host)$ covey exec \(vm) ...  # write \(marker) to \(disk), sync"
         case .wait(let seconds): "\(host)$ sleep \(seconds)"
@@ -97,7 +128,10 @@ struct Step: Sendable, CustomStringConvertible {
                 + (replacement.cut.map {
                     "  # \($0.host) loses power at point \($0.delay)\($0.isFinal ? ", for good" : "")"
                 } ?? "")
-        case .covey, .drain, .remove, .recover, .join, .backUp, .addStore: command
+        case .apply(let file): "\(command)  # \(file)"
+        case .covey, .drain, .remove, .recover, .join, .backUp, .addStore, .removeStore, .feed, .restoreVolumes,
+            .takeFromTrash, .removeTenant, .cancelOperation, .leave:
+            command
         }
     }
 }
@@ -124,7 +158,7 @@ struct HostState: Hashable, Sendable {
             hasDaemon = !isLost
         case .slowDown, .speedUp: isSlow = event == .slowDown
         case .cut, .reconnect: isCut = event == .cut
-        case .fillDisk, .freeDisk: isFull = event == .fillDisk
+        case .fillDisk, .crowdDisk, .freeDisk: isFull = event != .freeDisk
         }
     }
 }

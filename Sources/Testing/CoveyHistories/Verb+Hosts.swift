@@ -15,6 +15,10 @@ extension Verb {
             try draw.require(draw.records.nodes.count >= 3)
             return try draw.step(.remove(try draw.node(isCordoned: true), force: false))
         },
+        Verb("cluster leave", 6, "Cluster/Leave") { draw in
+            try draw.require(draw.materials.isSimulated && draw.records.nodes.count >= 3)
+            return Step(host: try draw.node(isCordoned: true), action: .leave)
+        },
         Verb("node rm --force", 20, essential: true) { draw in
             try draw.require(draw.records.nodes.count >= 3)
             try draw.require(draw.hosts.values.contains(where: \.isLost) || draw.chance(15))

@@ -37,7 +37,7 @@ extension Verb {
         },
         Verb("vm rm", 2, "VirtualMachines/Delete") { draw in
             let name = try draw.machine().metadata.name
-            return try draw.covey("vm rm -f \(name)", .deletes(name))
+            return try draw.covey("vm rm -f \(name) \(draw.purge())", .deletes(name))
         },
         Verb("vm set --disk", 2, "VirtualMachines/Update") { draw in
             let machine = try draw.machine()
@@ -84,11 +84,15 @@ extension Verb {
             try draw.require(
                 draw.records.machine(snapshot.spec.machine.name)?.status.phase == .stopped || draw.chance(5))
             let name = snapshot.metadata.name
-            return try draw.covey("snapshot restore --force \(name)", .reverts(snapshot.spec.machine.name, to: name))
+            var step = try draw.covey(
+                "snapshot restore --force \(name) \(draw.chance(10) ? "--discard" : "")",
+                .reverts(snapshot.spec.machine.name, to: name))
+            step.crowdsDisks = draw.materials.isSimulated && draw.chance(20)
+            return step
         },
         Verb("snapshot rm", 2, "Snapshots/Delete") { draw in
             let name = try draw.snapshot().metadata.name
-            return try draw.covey("snapshot rm \(name)", .deletes(name))
+            return try draw.covey("snapshot rm \(name) \(draw.purge())", .deletes(name))
         },
     ]
 
@@ -121,9 +125,11 @@ extension Verb {
             let name = draw.name("vol")
             return try draw.covey("volume snapshot \(source) \(name)", .creates(name, copying: source))
         },
-        Verb("volume rm", 1, "Volumes/Delete") { draw in
+        Verb("volume rm", 3, "Volumes/Delete") { draw in
             let name = try draw.volume { $0.spec.attachments.isEmpty }.metadata.name
-            return try draw.covey("volume rm \(name)", .deletes(name))
+            var step = try draw.covey("volume rm \(name) \(draw.purge())", .deletes(name))
+            step.crowdsDisks = draw.materials.isSimulated && draw.chance(20)
+            return step
         },
     ]
 

@@ -4,7 +4,7 @@ extension Verb {
     /// They do not wait, so a rollout runs beside the next steps.
     static let services: [Verb] = [
         Verb("service create", 8, "Services/Create") { draw in
-            try draw.require(draw.records.services.isEmpty)
+            try draw.require(draw.records.services.allSatisfy { $0.metadata.name.hasPrefix("keeper") })
             let name = draw.name("svc")
             let hasData = draw.materials.isSimulated && draw.chance(50)
             let data =

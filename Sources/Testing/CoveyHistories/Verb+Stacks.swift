@@ -8,23 +8,85 @@ extension Verb {
             let machine = try draw.machine { $0.spec.role == .ordinary && $0.metadata.labels.stackName == nil }
             return try draw.covey("vm set \(machine.metadata.name) --label covey.stack=shop")
         },
-        Verb("stack fork", 12, "Stacks/Fork") { draw in
+        Verb("stack fork", 10, "Stacks/Fork", essential: true) { draw in
             try draw.require(draw.records.machines.count < 6 && draw.records.volumes.count < 5)
             let stack = try draw.stack()
             let copy = draw.name("copy")
-            return try draw.covey("stack fork \(stack) --as \(copy)", .forksStack(stack, as: copy))
+            let ttl = try draw.pick(["", "--ttl 30s", "--ttl 2m"])
+            return try draw.covey("stack fork \(stack) --as \(copy) \(ttl)", .forksStack(stack, as: copy))
         },
-        Verb("stack rm", 4, "Stacks/Delete") { draw in
+        Verb("stack rm", 2, "Stacks/Delete") { draw in
             let stack = try draw.stack()
-            return try draw.covey("stack rm \(stack) --volumes", .removesStack(stack))
+            return try draw.covey("stack rm \(stack) --volumes \(draw.purge())", .removesStack(stack))
         },
-        Verb("stack set --idle", 4, "Stacks/Update") { draw in
+        Verb("stack set --ttl", 4) { draw in
+            let copy = try draw.pick(
+                draw.records.stackRecords.filter { $0.spec.fork != nil }.map(\.metadata.name).sorted())
+            return try draw.covey("stack set \(copy) --ttl \(try draw.pick(["5s", "30s", "none"]))")
+        },
+        Verb("wait for a copy's TTL", 4, essential: true) { draw in
+            try draw.require(!draw.records.expiring.isEmpty)
+            var step = try draw.step(.wait(seconds: 35))
+            step.crowdsDisks = draw.chance(20)
+            return step
+        },
+        Verb("apply a new stack file", 7, "Stacks/Declare", essential: true) { draw in
+            try draw.require(draw.materials.isSimulated && draw.presentFile == nil)
+            let file = try draw.newFile()
+            draw.stackFile = file
+            return try draw.step(.apply(file))
+        },
+        Verb("edit a stack file", 5) { draw in
+            guard var file = draw.presentFile else { throw Draw.Inapplicable() }
+            if draw.chance(40) { file.content = draw.chance(80) ? (file.content ?? "") + "x" : nil }
+            if draw.chance(40) { file.variable = draw.chance(60) ? draw.name("mode") : nil }
+            if draw.chance(40) { file.label = draw.chance(60) ? draw.name("tier") : nil }
+            if draw.chance(30) { file.restarts.toggle() }
+            if file.foreign.map({ draw.records.names.contains($0.name) }) == false { file.foreign = nil }
+            draw.stackFile = file
+            return try draw.step(.apply(file))
+        },
+        Verb("use a stack's volume from outside", 4) { draw in
+            try draw.require(!draw.records.services.contains { $0.metadata.name.hasPrefix("keeper") })
+            let volume = try draw.volume { $0.metadata.labels.stackName != nil && $0.spec.attachments.isEmpty }
+            return try draw.covey(
+                "service create -d --name \(draw.name("keeper")) --replicas 0 -m \(memory) "
+                    + "--disk \(draw.materials.diskMebibytes * 2)M --volume \(volume.metadata.name):/data \(try draw.image())"
+            )
+        },
+        Verb("backup create --stack", 2, "Backups/CreateStack") {
+            try $0.covey("backup create --stack \(try $0.stack())")
+        },
+        Verb("backup schedule --stack", 1, "Backups/ScheduleStack") { draw in
+            try draw.covey("backup schedule --stack \(try draw.stack()) --every 2m --keep \(BackupCheck.keep)")
+        },
+        Verb("backup restore --stack", 4, "Backups/RestoreStack") { draw in
+            try draw.require(draw.records.machines.count < 6 && draw.records.volumes.count < 5)
+            let stacks = draw.records.stackRecords.filter { $0.status.backup.lastBackup != nil }.map(\.metadata.name)
+            let stack = try draw.pick(stacks.sorted())
+            return try draw.covey("backup restore --stack \(stack) --as \(draw.name("second"))")
+        },
+        Verb("stack set --idle", 2, "Stacks/Update") { draw in
             try draw.covey("stack set \(try draw.stack()) --idle \(try draw.pick(["20s", "2m", "none"]))")
         },
     ]
 }
 
 extension Draw {
+    fileprivate var presentFile: StackFile? { stackFile.flatMap { records.names.contains($0.volume) ? $0 : nil } }
+
+    fileprivate mutating func newFile() throws -> StackFile {
+        try require(records.machines.count < 5 && records.volumes.count < 4)
+        var file = StackFile(stack: name("site"), image: try image(), materials: materials)
+        if chance(60) { file.content = "x" }
+        if chance(60) { file.variable = name("mode") }
+        file.restarts = chance(50)
+        if chance(40), let volume = try? volume(where: \.metadata.labels.isEmpty) {
+            file.foreign = (volume.metadata.name, volume.spec.size.bytes >> 20)
+        }
+        return file
+    }
+
     fileprivate mutating func stack() throws -> String {
         try pick(records.stacks.filter { $0.kind == .stack && $0.services.isEmpty }.map(\.name))
     }

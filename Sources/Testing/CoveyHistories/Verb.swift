@@ -27,7 +27,7 @@ package struct Verb: Sendable {
     /// Everything that a history is made of.
     package static let all = [
         machines, copies, volumes, backups, artifacts, lifetimes, services, replacements, stacks, nodes, overlaps,
-        faults,
+        faults, removals, tasks, secrets,
     ]
     .flatMap(\.self)
 }
