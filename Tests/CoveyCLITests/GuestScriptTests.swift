@@ -60,7 +60,7 @@ import Testing
         #expect(try await machine.run("set -- \"$1/none\"\n\(GuestScripts.owner)").code == 3)
     }
 
-    @Test("repositories in a repository are named where they have work of their own, and all stashes are")
+    @Test("the work of every working tree, stash, rebase and reference is named and bundled")
     func state() async throws {
         let machine = try await Machine()
         defer { do { try removeTree(machine.folder) } catch { Issue.record(error) } }
@@ -69,19 +69,88 @@ import Testing
             set -e
             cd "$1"
             for i in 1 2 3; do echo $i >> a && git stash -q; done
-            git clone -q . plain && git clone -q . 'with work' && echo x > 'with work/new'
-            git worktree add -q tree && git worktree add -q busy && echo x > busy/new
-            git init -q unborn && echo x > unborn/new
+            git checkout -q --detach && git commit -q --allow-empty -m left && git checkout -q main
+            git notes add -m note && git update-ref refs/head HEAD && git tag -a -m tag v1
+            git tag blob "$(echo blob | git hash-object -w --stdin)"
+            git remote add origin https://example.com/app && git remote add near ../near
+            for name in origin near; do git update-ref refs/remotes/$name/x "$(git commit-tree -m $name HEAD^{tree})"; done
+            git worktree add -q ../clean && git worktree add -q -b work '../with work' && echo x > '../with work/new'
+            for name in try gone; do
+                git worktree add -q --detach ../$name && git -C ../$name commit -q --allow-empty -m $name
+            done
+            rm -r ../gone
+            git worktree add -q ../rebase && cd ../rebase && echo 2 > a && git commit -qam two && echo 3 > a
+            git commit -qam three && echo kept > a && ! git rebase -q --autostash --onto main HEAD~1
+            cd "$1" && git init -q unborn && echo x > unborn/new
+            echo staged > b && git add b && echo later > b
+            git update-index --assume-unchanged a && echo hidden > a
             """)
         let state = try MachineState(lines: try await machine.succeed(GuestScripts.state))
-        #expect(state.inner.sorted() == ["busy", "unborn", "with work"])
-        #expect(state.references.keys.filter { $0.hasPrefix("stash") }.sorted() == ["stash", "stashes/1", "stashes/2"])
+        let names = state.references.keys.filter { !$0.hasPrefix("heads/") && !$0.hasPrefix("detached/") }
+        #expect(
+            names.sorted() == [
+                "notes/commits", "other/head", "remotes/near/x", "staged", "stash", "stashes/1", "stashes/2",
+                "tags/blob",
+                "tags/v1", "uncommitted", "worktrees/gone/head", "worktrees/rebase/head",
+                "worktrees/rebase/rebase-merge/autostash", "worktrees/rebase/rebase-merge/orig-head",
+                "worktrees/rebase/staged", "worktrees/rebase/uncommitted", "worktrees/try/head",
+                "worktrees/with-work/uncommitted",
+            ])
+        #expect(state.inner.isEmpty && state.references.keys.count { $0.hasPrefix("detached/") } == 1)
+        let shown = try await machine.succeed(
+            """
+            cd "$1" && for file in uncommitted:a uncommitted:b staged:b worktrees/with-work/uncommitted:new; do
+                git show refs/covey/found/$file
+            done
+            """)
+        #expect(shown == ["hidden", "later", "staged", "x"])
         let bundle = try await machine.succeed(
             "(\n\(GuestScripts.bundle)\n) > out && git -C \"$1\" bundle list-heads ../out")
         for commit in state.commits { #expect(bundle.contains { $0.hasPrefix(commit) }, "\(commit)") }
+        #expect(!bundle.contains { $0.contains("remotes/origin") })
         try await machine.succeed("cd \"$1\" && git stash drop -q")
         let later = try MachineState(lines: try await machine.succeed(GuestScripts.state))
         #expect(later.references["stash"] == state.references["stashes/1"])
         #expect(later.references["stashes/2"] == nil)
+    }
+
+    @Test("other repositories are found anywhere, and named if only they have some work", arguments: [true, false])
+    func strayWork(hasFind: Bool) async throws {
+        let machine = try await Machine()
+        defer { do { try removeTree(machine.folder) } catch { Issue.record(error) } }
+        try await machine.succeed(
+            """
+            set -e
+            export GIT_AUTHOR_NAME=x GIT_AUTHOR_EMAIL=x@x GIT_COMMITTER_NAME=x GIT_COMMITTER_EMAIL=x@x
+            work() { git -C "$1" commit -q --allow-empty -m "$1"; }
+            upstream() {
+                git init -q "$1" && work "$1" && git -C "$1" remote add origin git@example.com:app
+                git -C "$1" update-ref refs/remotes/origin/main HEAD
+            }
+            git init -q image && work image && find image -exec touch -d @1000 {} + && touch -d @2000 mark
+            echo ignored > workspace/.git/info/exclude
+            for name in clean .hidden workspace/ignored stashed left volume; do git clone -q workspace $name; done
+            work workspace && work .hidden && work volume && echo x > workspace/ignored/new
+            echo x > stashed/a && git -C stashed stash -q
+            git -C left checkout -q --detach && work left && git -C left checkout -q main
+            git clone -q --bare .hidden bare.git && git init -q unborn && echo x > unborn/new && git init -q empty
+            upstream pushed && git -C pushed tag release "$(git -C pushed commit-tree -m release HEAD^{tree})"
+            git -C pushed worktree add -q ../linked && echo x > linked/new
+            upstream ahead && work ahead
+            upstream tagged && work tagged && git -C tagged tag v1 && git -C tagged reset -q --hard HEAD~1
+            for name in known before; do git -C workspace worktree add -q ../$name && echo x > $name/new; done
+            mv before moved && mkdir cache orphan && : > cache/.git && echo 'gitdir: /nowhere' > orphan/.git
+            """)
+        let prelude = "\(hasFind ? "" : "find() { return 127; }")\nset -- \(machine.folder) \(machine.folder)/volume\n"
+        let listed = try await machine.run(prelude + GuestScripts.repositories)
+        let places = try StrayWork.places(in: listed.output).values.flatMap(\.self).sorted()
+        let arguments = (["\(machine.folder)/mark", machine.top, "--"] + places).joined(separator: " ")
+        let found = try StrayWork.read(
+            try await machine.succeed("set -- \(arguments)\n\(GuestScripts.strayWork)"), about: places)
+        #expect(
+            found.map { "\($0.path.dropFirst(machine.folder.count + 1)) \($0.kind)" } == [
+                ".hidden commits", "ahead commits", "bare.git commits", "left commits", "linked files", "moved files",
+                "orphan unreadable", "stashed commits", "tagged commits", "unborn files", "workspace/ignored files",
+            ])
     }
 }

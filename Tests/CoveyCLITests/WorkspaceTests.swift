@@ -26,14 +26,15 @@ import Testing
     func states() throws {
         let (one, two) = (String(repeating: "a", count: 40), String(repeating: "0", count: 64))
         let state = try MachineState(lines: [
-            "head \(one)", "ref \(two) refs/heads/a b", "ref \(one) refs/covey/uncommitted", "ref \(one) refs/stash",
-            "ref \(two) refs/covey/stashes/1", "inner a  b",
+            "head \(one)", "ref \(two) refs/heads/a b", "ref \(one) refs/covey/found/uncommitted",
+            "ref \(one) refs/stash",
+            "ref \(two) refs/covey/found/stashes/1", "inner a  b",
         ])
         #expect(state.head == one && state.uncommitted == one && state.commits == [one, two])
         #expect(state.references.keys.sorted() == ["heads/a b", "stash", "stashes/1", "uncommitted"])
         #expect(state.inner == ["a  b"])
         for wrong in [
-            "head", "head x", "head \(one) more", "ref \(one)", "ref \(one) refs/remotes/x", "ref \(one) HEAD",
+            "head", "head x", "head \(one) more", "ref \(one)", "ref \(one) HEAD",
             "other \(one)",
             "head \(one.uppercased())", "ref --all refs/heads/x",
         ] {
@@ -111,9 +112,9 @@ import Testing
         let first = part(scratch)
         var state = MachineState(head: commits[1])
         state.references = ["heads/fix/login": commits[1]]
-        let work = PartWork(part: first, state: state, known: try await first.known(), hasGit: true, inner: ["lib"])
+        let work = PartWork(part: first, state: state, known: try await first.known(), hasGit: true)
         #expect(try await work.newCommits() == nil)
-        #expect(try await work.unpulled() == ["repository lib"])
+        #expect(try await work.unpulled() == [])
         let pull = WorkspacePull(work: work, branch: names.branch)
         try await pull.keep()
         #expect(try await pull.decide() == .none)
@@ -126,10 +127,45 @@ import Testing
         state.references = ["heads/fix": commits[1]]
         try makeFolder("\(place.path)/next")
         let next = part(try await ScratchRepository(of: checkout, in: "\(place.path)/next"))
-        let again = PartWork(part: next, state: state, known: [], hasGit: true, inner: [])
+        let again = PartWork(part: next, state: state, known: [], hasGit: true)
         try await WorkspacePull(work: again, branch: names.branch).keep()
         #expect(try await Array(checkout.references(below: WorkspaceNames.closed).values) == [commits[2]])
         try place.remove()
+    }
+
+    @Test("a copy, a restored VM and a renamed one get references of their own, and what was pulled before stays")
+    func claims() async throws {
+        let top = "/tmp/cvy-cli-\(UInt32.random(in: .min ... .max))"
+        try makeFolder(top)
+        defer { do { try removeTree(top) } catch { Issue.record(error) } }
+        let git = try GitProgram()
+        let identity = ["-c", "user.name=x", "-c", "user.email=x@example.com"]
+        try await git.succeed("test", ["init", "-q", "-b", "main"], in: top)
+        try await git.succeed("test", identity + ["commit", "-q", "--allow-empty", "-m", "one"], in: top)
+        let work = try await git.succeed("test", identity + ["commit-tree", "-m", "work", "HEAD^{tree}"], in: top).line
+        let checkout = try await Checkout(top, git: git)
+        let base = try #require(try await checkout.head())
+        func claim(_ name: String, by id: String) async throws {
+            var workspace = Workspace(gone: name, folder: top, base: base, opened: base)
+            workspace.origin = WorkspaceNames(name: "app")
+            workspace.machineID = id
+            let scratch = try ScratchFolder(in: checkout.commonFolder)
+            try await WorkspaceClaim(workspace: workspace, checkout: checkout, scratch: scratch).ensure()
+            try scratch.remove()
+            #expect(try await checkout.text(workspace.names.owner) == id)
+        }
+        let app = WorkspaceNames(name: "app")
+        try await checkout.set(app.base, base)
+        try await checkout.set(app.head, work)
+        try await claim("app", by: "first")
+        try await claim("review.lock", by: "fork")
+        #expect(try await checkout.workspaces().map(\.name) == ["app", "review.lock"])
+        #expect(try await checkout.commit(app.head) == work)
+        try await claim("shop", by: "fork")
+        #expect(try await checkout.workspaces().map(\.name) == ["app", "shop"])
+        try await claim("app", by: "restored")
+        #expect(try await checkout.commit(app.head) == nil)
+        #expect(try await checkout.references(below: WorkspaceNames.closed) == ["app-first/head": work])
     }
 
     @Test("nothing that a machine wrote speaks to the terminal")

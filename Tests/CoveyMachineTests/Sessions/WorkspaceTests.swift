@@ -85,6 +85,27 @@ struct WorkspaceTests {
         let checkedOut = try await user.run("workspace", "push", "-C", repository, "--branch", "main")
         #expect(checkedOut.code == 4 && checkedOut.isClearError, "\(checkedOut)")
 
+        // A fork is a workspace of its own, and work outside the checkout counts.
+        try await host.succeed("fork", "app", "--name", "review")
+        try await user.machine(
+            "review",
+            """
+            cd /workspace && git commit -q --allow-empty -m review && git worktree add -q --detach /tmp/try
+            echo work > /tmp/try/new && git init -q /root/lib && echo x > /root/lib/new
+            """)
+        let unpulled = try await user.run("workspace", "close", "review")
+        for work in ["1 commit", "worktrees/try/uncommitted", "repository /root/lib"] {
+            #expect(unpulled.code == 4 && unpulled.error.contains(work), "\(unpulled)")
+        }
+        let copy = try await user.covey("workspace", "pull", "review")
+        #expect(copy.text.contains("branch covey/review: ") && copy.error.contains("/root/lib"), "\(copy)")
+        #expect(copy.text.contains("submodule libs/inner: branch covey/review: "), "\(copy)")
+        #expect(
+            try await user.sh("git -C \(repository) show refs/covey/review/machine/worktrees/try/uncommitted:new")
+                == "work\n")
+        #expect(try await user.covey("workspace", "ls", "-q").lines.sorted() == ["app", "review"])
+        #expect(try await user.covey("workspace", "close", "-f", "review").text == "review\n")
+
         #expect(try await user.covey("workspace", "ls", "-q").text == "app\n")
         #expect(try await user.covey("workspace", "close", "app").text == "app\n")
         #expect(try await host.isGone("app"))
@@ -172,9 +193,9 @@ struct WorkspaceTests {
         // A repository of the machine's own comes by no pull.
         try await user.machine("owned", "cd /workspace && git init -q lib && echo x > lib/new")
         let inner = try await user.run("workspace", "pull", "-C", repository)
-        #expect(inner.code == 0 && inner.error.contains("lib is a repository created in the VM"), "\(inner)")
+        #expect(inner.code == 0 && inner.error.contains("repository /workspace/lib"), "\(inner)")
         let kept = try await user.run("workspace", "close", "owned")
-        #expect(kept.code == 4 && kept.isClearError && kept.error.contains("repository lib"), "\(kept)")
+        #expect(kept.code == 4 && kept.isClearError && kept.error.contains("repository /workspace/lib"), "\(kept)")
         try await user.machine("owned", "rm -rf /workspace/lib")
         try await user.covey("workspace", "close", "owned")
 
@@ -202,11 +223,15 @@ struct WorkspaceTests {
         try writeFileAtomically("\(user.folder)/config/covey/config.yaml", Array(settings.utf8))
         defer { do { try removeFile("\(user.folder)/config/covey/config.yaml") } catch { Issue.record(error) } }
         try await user.covey("workspace", "open", repository, "--image", "busybox")
-        let look = "stat -c '%a %U' /root/.config/tool/token && cat /root/.config/tool/token"
+        let look = "stat -L -c '%a %U' /root/.config/tool/token && cat /root/.config/tool/token"
         #expect(try await user.machine("secrets", look) == "600 root\n\(secret)\n")
+        // The disk has only a link, so the file is copied again after a boot.
+        try await user.host.succeed("vm", "restart", "secrets")
+        #expect(try await user.machine("secrets", "cat /root/.config/tool/token 2>/dev/null || echo lost") == "lost\n")
+        #expect(try await user.covey("exec", "secrets", "--", "sh", "-c", look).text == "600 root\n\(secret)\n")
         let removed = try await user.covey("workspace", "credentials", "--remove", "secrets").text
         #expect(removed == "/root/.config/tool/token\n")
-        #expect(try await user.machine("secrets", "ls -A /root/.config/tool").isEmpty)
+        #expect(try await user.machine("secrets", "find /root /dev/.covey-credentials -name token").isEmpty)
         #expect(!(try String(decoding: readFile(user.host.log), as: UTF8.self)).contains(secret))
         try await user.covey("workspace", "close", "secrets")
     }

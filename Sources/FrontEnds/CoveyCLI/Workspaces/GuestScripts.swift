@@ -1,7 +1,9 @@
+internal import CoveySystem
+
 /// What runs in a workspace's machine: programs for a POSIX shell. Whatever they say is not trusted.
 enum GuestScripts {
     /// A folder that another user of the machine owns is read all the same.
-    private static let trust = """
+    static let trust = """
         export GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=safe.directory GIT_CONFIG_VALUE_0='*'
         """
 
@@ -49,6 +51,8 @@ enum GuestScripts {
         cd -- "$1"
         [ -z "$(ls -A)" ] || { echo "$1 is not empty in this image" >&2; exit 4; }
         [ "$2" = 0:0 ] || chown "$2" .
+        # Without the mark, the repositories of the image are checked like all others.
+        { mkdir -p \(parentFolder(openingMark)) && touch -d "@$(($(date +%s) - 2))" \(openingMark); } 2>/dev/null || :
         """
 
     /// `DIR FORMAT`: makes a repository.
@@ -87,100 +91,6 @@ enum GuestScripts {
             git read-tree refs/covey/base
             git update-index -q --refresh || :
         fi
-        """
-
-    /// `DIR`: names what there is, in lines `head SHA`, `ref SHA NAME`, and `inner PATH` for a repository in this one
-    /// that has work of its own, which no bundle of this one holds.
-    static let state = """
-        set -eu
-        export LC_ALL=C GIT_TERMINAL_PROMPT=0
-        \(trust)
-        cd -- "$1"
-        own=$(git rev-parse --git-dir)
-        shared() { (cd -- "$1" && cd -- "$(git rev-parse --git-common-dir)" && pwd -P); }
-        common=$(shared .)
-        # Whether a repository in here has work that is nowhere else. A working tree of this one shares its branches.
-        busy() (
-            [ -e "./$1/.git" ] && cd -- "./$1" || exit 1
-            said=$(git status --porcelain 2>/dev/null) && [ -z "$said" ] || exit 0
-            if [ "$(shared .)" = "$common" ]; then set -- HEAD --not --branches --tags; else
-                set -- HEAD --branches $(git rev-parse -q --verify refs/stash || :) --not --remotes
-            fi
-            ! said=$(git rev-list -n 1 "$@" 2>/dev/null) || [ -n "$said" ]
-        )
-        add() {
-            git -c core.safecrlf=false -c advice.addEmbeddedRepo=false -c core.hooksPath=/dev/null add -A -- . "$@"
-        }
-        rm -f "$own/covey.index"
-        [ ! -e "$own/index" ] || cp "$own/index" "$own/covey.index"
-        export GIT_INDEX_FILE="$own/covey.index"
-        set --
-        if ! said=$(add 2>&1); then
-            # A repository without a commit can be no part of a tree.
-            while IFS= read -r path; do
-                case $path in */) ;; *) continue ;; esac
-                if git -C "./$path" rev-parse -q --verify HEAD >/dev/null 2>&1; then continue; fi
-                set -- "$@" ":(exclude,literal)${path%/}"
-                printf 'inner %s\\n' "${path%/}"
-            done <<LIST
-        $(git -c core.quotePath=false ls-files -o --exclude-standard)
-        LIST
-            [ $# -gt 0 ] || { printf '%s\\n' "$said" >&2; exit 1; }
-            add "$@"
-        fi
-        tree=$(git write-tree)
-        unset GIT_INDEX_FILE
-        rm -f "$own/covey.index"
-        git ls-tree -r -z "$tree" | tr '\\0' '\\n' | grep '^160000 ' | while IFS='\t' read -r entry path; do
-            if busy "$path"; then printf 'inner %s\\n' "$path"; fi
-        done
-        head=$(git rev-parse -q --verify 'HEAD^{commit}' || :)
-        if [ -n "$head" ] && [ "$(git rev-parse 'HEAD^{tree}')" = "$tree" ]; then
-            git update-ref -d refs/covey/uncommitted
-        else
-            work=$(GIT_AUTHOR_NAME=covey GIT_AUTHOR_EMAIL=covey@localhost GIT_COMMITTER_NAME=covey \\
-                GIT_COMMITTER_EMAIL=covey@localhost GIT_AUTHOR_DATE='@946684800 +0000' \\
-                GIT_COMMITTER_DATE='@946684800 +0000' \\
-                git commit-tree ${head:+-p "$head"} -m 'What was not committed in the machine' "$tree")
-            git update-ref refs/covey/uncommitted "$work"
-        fi
-        [ -z "$head" ] || { git update-ref refs/covey/head "$head"; echo "head $head"; }
-        # refs/stash is the newest alone: the others get names of ours.
-        git for-each-ref --format='delete %(refname)' refs/covey/stashes | git update-ref --stdin
-        if git rev-parse -q --verify refs/stash >/dev/null; then
-            number=0
-            git log -g --format=%H refs/stash | while read -r stash; do
-                [ $number = 0 ] || git update-ref "refs/covey/stashes/$number" "$stash"
-                number=$((number + 1))
-            done
-        fi
-        git for-each-ref --format='ref %(objectname) %(refname)' refs/heads refs/tags refs/stash \\
-            refs/covey/uncommitted refs/covey/stashes
-        """
-
-    /// `DIR KNOWN…`: a bundle of what ``state`` named without what is known; nothing where all is.
-    static let bundle = """
-        set -eu
-        export LC_ALL=C
-        \(trust)
-        cd -- "$1"
-        shift
-        own=$(git rev-parse --git-dir)
-        for known; do
-            shift
-            if git cat-file -e "$known^{commit}" 2>/dev/null; then set -- "$@" "$known"; fi
-        done
-        more=$(git for-each-ref --format='%(refname)' refs/covey/head refs/stash refs/covey/uncommitted \\
-            refs/covey/stashes)
-        rm -f "$own/covey.out"
-        if git bundle create -q "$own/covey.out" --branches --tags $more --not "$@" 2>"$own/covey.err"
-        then
-            cat "$own/covey.out"
-        elif ! grep -q 'empty bundle' "$own/covey.err"; then
-            cat "$own/covey.err" >&2
-            exit 1
-        fi
-        rm -f "$own/covey.out" "$own/covey.err"
         """
 
     private static let nameBranch = """
@@ -231,6 +141,15 @@ enum GuestScripts {
     static let useCredentials = """
         \(trust)
         git -C "$1" config credential.helper store
+        """
+
+    /// `PATH…`: prints the position, from 0, of each that is a link to nothing.
+    static let dangling = """
+        position=0
+        for path; do
+            if [ -L "$path" ] && [ ! -e "$path" ]; then echo $position; fi
+            position=$((position + 1))
+        done
         """
 
     /// `PATH…`: removes files.

@@ -32,13 +32,13 @@ struct MachineReading: Sendable {
                 remedy: "to discard the workspace: covey workspace close -f")
         }
         guard own.hasGit else { return try await readFiles(parts) }
-        var works = [try await read(top, 0, own.shell, besides: parts)]
+        var works = [try await read(top, 0, own.shell)]
         for (number, part) in parts.enumerated().dropFirst() {
             guard let inner = try await GuestFolder(part.folder(in: folder), shell: shell), inner.hasGit else {
                 note("submodule \(GuestText.plain(part.path)) is no longer a repository in the VM")
                 continue
             }
-            works.append(try await read(part, number, inner.shell, besides: parts))
+            works.append(try await read(part, number, inner.shell))
         }
         return works
     }
@@ -46,7 +46,7 @@ struct MachineReading: Sendable {
     // MARK: with git
 
     private func read(
-        _ part: WorkspacePart, _ number: Int, _ shell: GuestShell, besides parts: [WorkspacePart]
+        _ part: WorkspacePart, _ number: Int, _ shell: GuestShell
     ) async throws -> PartWork {
         let place = part.folder(in: folder)
         let told = try await shell.succeed("reading \(place)", GuestScripts.state, [place])
@@ -69,9 +69,7 @@ struct MachineReading: Sendable {
                     .conflict, "the VM's repository changed while it was being read", remedy: "try again")
             }
         }
-        let sent = Set(parts.map(\.path))
-        let inner = state.inner.filter { !sent.contains(part.path.isEmpty ? $0 : "\(part.path)/\($0)") }
-        return PartWork(part: part, state: state, known: known, hasGit: true, inner: inner)
+        return PartWork(part: part, state: state, known: known, hasGit: true)
     }
 
     // MARK: without git
@@ -112,11 +110,11 @@ struct MachineReading: Sendable {
         let now = try await part.scratch.tree(ofFolder: tree, base: part.opened)
         if try await part.scratch.tree(of: last ?? part.opened) == now {
             return PartWork(
-                part: part, state: MachineState(head: last ?? part.base), known: known, hasGit: false, inner: [])
+                part: part, state: MachineState(head: last ?? part.base), known: known, hasGit: false)
         }
         let commit = try await part.scratch.commit(
             now, parent: last ?? part.base, message: "Work in the machine \(part.names.name)", by: .user)
-        return PartWork(part: part, state: MachineState(head: commit), known: known, hasGit: false, inner: [])
+        return PartWork(part: part, state: MachineState(head: commit), known: known, hasGit: false)
     }
 
     /// Fetches the machine's files. Repositories in them are left out: none of their settings is ever read here.

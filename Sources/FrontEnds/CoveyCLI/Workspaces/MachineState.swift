@@ -4,9 +4,10 @@ internal import CoveyModel
 struct MachineState: Hashable, Sendable {
     /// The commit that is checked out; nil where there is none.
     var head: String?
-    /// Branches (`heads/…`), tags, stashes (`stash`, older ones `stashes/1` and so on) and `uncommitted`, by name.
+    /// Branches (`heads/…`), tags, notes, stashes (`stash`, older ones `stashes/1` and so on), `uncommitted`, `staged`,
+    /// the work of linked working trees (`worktrees/…`), and all else that has commits, by name.
     var references: [String: String] = [:]
-    /// Paths of repositories in this one that have work of their own.
+    /// Directories with work of this repository that no bundle holds.
     var inner: [String] = []
 
     private static let mostLines = 100_000
@@ -26,18 +27,20 @@ struct MachineState: Hashable, Sendable {
             switch (parts[0], parts.count) {
             case ("head", 2): head = parts[1]
             case ("ref", 3):
-                let name = parts[2]
-                if name == "refs/covey/uncommitted" || name.hasPrefix("refs/covey/stashes/") {
-                    references[String(name.dropFirst(11))] = parts[1]
-                } else {
-                    guard name.hasPrefix("refs/heads/") || name.hasPrefix("refs/tags/") || name == "refs/stash" else {
-                        throw MachineState.unreadable
-                    }
-                    references[String(name.dropFirst(5))] = parts[1]
-                }
+                references[try MachineState.name(of: parts[2])] = parts[1]
             case _: throw MachineState.unreadable
             }
         }
+    }
+
+    /// The name under which a reference is pulled. None of the machine's own can take the place of one of ours.
+    private static func name(of reference: String) throws(CoveyError) -> String {
+        let found = "refs/covey/found/"
+        if reference.hasPrefix(found) { return String(reference.dropFirst(found.count)) }
+        guard reference.hasPrefix("refs/") else { throw unreadable }
+        let name = String(reference.dropFirst("refs/".count))
+        let isUsual = name == "stash" || ["heads/", "tags/", "notes/", "remotes/"].contains { name.hasPrefix($0) }
+        return isUsual ? name : "other/\(name)"
     }
 
     /// What is known of a machine without git.

@@ -9,8 +9,6 @@ struct PartWork: Sendable {
     let known: Set<String>
     /// Whether the image has git.
     let hasGit: Bool
-    /// Paths of repositories that the machine made in this one and that have work of their own: no pull brings it.
-    let inner: [String]
 
     /// The machine's files: its uncommitted work, else its commit.
     var newest: String { state.uncommitted ?? state.head ?? part.opened }
@@ -48,11 +46,8 @@ struct PartWork: Sendable {
         if let work = state.uncommitted, !known.contains(work), let files = try await uncommittedFiles() {
             found.append("\(prefix)\(Self.count(files, "uncommitted file"))")
         }
-        return found + innerPaths.map { "repository \(GuestText.plain($0))" }
+        return found
     }
-
-    /// ``inner`` as paths from the top.
-    var innerPaths: [String] { part.path.isEmpty ? inner : inner.map { "\(part.path)/\($0)" } }
 
     /// `1 commit`, `2 commits`.
     static func count(_ number: Int, _ what: String) -> String { "\(number) \(what)\(number == 1 ? "" : "s")" }

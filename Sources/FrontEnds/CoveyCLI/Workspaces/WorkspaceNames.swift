@@ -5,7 +5,7 @@ internal import CoveyModel
 struct WorkspaceNames: Hashable, Sendable {
     /// Labels of the machine.
     enum Label {
-        /// The workspace's name, which the machine's may cease to be.
+        /// The name under which it was opened. Copies keep it, so it selects no machine.
         static let name = "covey.workspace/name"
         /// The top of the checkout on its host.
         static let folder = "covey.workspace/folder"
@@ -27,7 +27,14 @@ struct WorkspaceNames: Hashable, Sendable {
     let name: String
 
     /// The workspace's references.
-    var references: String { "\(Self.root)/\(name)" }
+    var references: String { "\(Self.root)/\(component)" }
+    /// The name as a part of a reference, which cannot have all the dots that a VM's name can.
+    var component: String {
+        name.contains("..") || name.hasPrefix(".") || name.hasSuffix(".") || name.hasSuffix(".lock")
+            ? name.replacing(".", with: "%2e") : name
+    }
+    /// The id of the machine that the references belong to, as a blob.
+    var owner: String { "\(references)/vm" }
     /// The commit that was opened.
     var base: String { "\(references)/base" }
     /// The commit with what was not committed.
@@ -43,7 +50,7 @@ struct WorkspaceNames: Hashable, Sendable {
     /// The machine's uncommitted work that was pulled.
     var uncommitted: String { "\(machine)/uncommitted" }
     /// The branch that a pull makes.
-    var branch: String { "covey/\(name)" }
+    var branch: String { "covey/\(component)" }
 
     /// A label's value: of what is too long the end.
     static func labelled(_ text: String) -> String {
@@ -71,9 +78,14 @@ struct WorkspaceNames: Hashable, Sendable {
     }
 }
 
+extension WorkspaceNames {
+    /// The names that have this ``component``.
+    init(component: String) { name = component.replacing("%2e", with: ".") }
+}
+
 /// A workspace as its machine's labels have it.
 struct Workspace: Encodable, Sendable {
-    /// Its name.
+    /// Its name, which is its machine's.
     var name: String
     /// The machine's name; nil where there is none any more.
     var machine: String?
@@ -91,6 +103,10 @@ struct Workspace: Encodable, Sendable {
     var base: String
     /// The commit with what was not committed.
     var opened: String
+    /// The names of the workspace that was opened, of which this one may be a copy.
+    var origin: WorkspaceNames
+    /// Where the machine mounts what outlasts it: named volumes and shared directories.
+    var lastingPaths: [String] = []
 
     /// A machine's workspace; nil where it has none.
     init?(_ machine: VirtualMachine) {
@@ -98,7 +114,9 @@ struct Workspace: Encodable, Sendable {
         guard let name = labels[WorkspaceNames.Label.name], let base = labels[WorkspaceNames.Label.base] else {
             return nil
         }
-        self.name = name
+        self.name = machine.metadata.name
+        origin = WorkspaceNames(name: name)
+        lastingPaths = machine.spec.volumes.filter { !$0.anonymous }.map(\.path) + machine.spec.shares.map(\.path)
         self.machine = machine.metadata.name
         machineID = machine.metadata.id.description
         phase = machine.isDormant ? .running : machine.status.phase

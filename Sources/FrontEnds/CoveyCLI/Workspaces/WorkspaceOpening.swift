@@ -62,6 +62,7 @@ struct WorkspaceOpening: Sendable {
             note("the image has no git: changes in the VM will be pulled as one commit")
         }
         for part in parts { try await remember(part) }
+        try await checkout.set(names.owner, text: machine)
         if !credentials.isEmpty {
             let sync = CredentialSync(shell: shell, checkout: checkout, names: names)
             try await sync.send(credentials, repository: hasGit ? path : nil)
@@ -89,7 +90,7 @@ struct WorkspaceOpening: Sendable {
     /// The name, which nothing may have yet. Errors: ``ErrorCode/conflict``.
     private func name(_ wanted: String?) async throws -> String {
         let machines = try await client.machines.list()
-        let taken = Set(machines.map(\.metadata.name) + machines.compactMap { Workspace($0)?.name })
+        let taken = Set(machines.map(\.metadata.name))
         let references = try await checkout.references(below: WorkspaceNames.root).keys
         let used = taken.union(references.compactMap { $0.split(separator: "/").first.map { String($0) } })
         if let wanted {
@@ -119,8 +120,9 @@ struct WorkspaceOpening: Sendable {
                 } catch let error as CoveyError where error.code == .notFound {
                     // It was never there, or has gone by itself.
                 }
+                try await CredentialReceipt(machine: machine).remove()
                 for part in parts {
-                    for reference in [names.base, names.opened, names.credentials] {
+                    for reference in [names.base, names.opened, names.credentials, names.owner] {
                         try await part.checkout.remove(reference)
                     }
                 }

@@ -22,7 +22,8 @@ struct WorkspacePart: Sendable {
     /// Commits that both sides have.
     func known() async throws -> Set<String> {
         var known: Set<String> = [base, opened]
-        for (name, commit) in try await checkout.references(below: names.references) where name != "credentials" {
+        for (name, commit) in try await checkout.references(below: names.references)
+        where name != "credentials" && name != "vm" {
             known.insert(commit)
         }
         return known
@@ -34,12 +35,15 @@ struct WorkspaceParts: Sendable {
     let git: GitProgram
     let names: WorkspaceNames
     let scratch: ScratchFolder
+    /// Keeps its scratch repositories apart from those of other searches.
+    let label: String
     private let pool = BlockingPool("covey-workspace")
 
-    init(git: GitProgram, names: WorkspaceNames, scratch: ScratchFolder) {
+    init(git: GitProgram, names: WorkspaceNames, scratch: ScratchFolder, label: String = "part") {
         self.git = git
         self.names = names
         self.scratch = scratch
+        self.label = label
     }
 
     /// What is opened: the commit that is checked out and those of the submodules that are here, the top first.
@@ -82,14 +86,18 @@ struct WorkspaceParts: Sendable {
     }
 
     /// What was opened. Submodules are those that have references of the workspace.
-    func opened(_ checkout: Checkout, base: String, opened: String) async throws -> [WorkspacePart] {
+    ///
+    /// - Parameter usesReferences: If false, they are all that have the commit which their parent names.
+    func opened(_ checkout: Checkout, base: String, opened: String, usesReferences: Bool = true) async throws
+        -> [WorkspacePart]
+    {
         var parts: [WorkspacePart] = []
-        var waiting: [(path: String, checkout: Checkout)] = [("", checkout)]
+        var waiting: [(path: String, checkout: Checkout, base: String)] = [("", checkout, base)]
         while !waiting.isEmpty {
             let next = waiting.removeFirst()
             let scratch = try await scratchRepository(of: next.checkout, number: parts.count)
             let isTop = next.path.isEmpty
-            var ownBase = try await next.checkout.commit(names.base)
+            var ownBase = try await next.checkout.commit(usesReferences ? names.base : next.base)
             if isTop, ownBase == nil { ownBase = try await next.checkout.commit(base) }
             guard let ownBase else {
                 guard isTop else { continue }
@@ -97,7 +105,7 @@ struct WorkspaceParts: Sendable {
                     .notFound, "\(checkout.top) lacks commit \(base.prefix(12)), from which the workspace was opened",
                     remedy: "run it in the checkout that the workspace was opened from")
             }
-            var ownOpened = try await next.checkout.commit(names.opened)
+            var ownOpened = usesReferences ? try await next.checkout.commit(names.opened) : nil
             if isTop, ownOpened == nil { ownOpened = try await next.checkout.commit(opened) }
             let part = WorkspacePart(
                 path: next.path, checkout: next.checkout, scratch: scratch, base: ownBase,
@@ -105,14 +113,14 @@ struct WorkspaceParts: Sendable {
             parts.append(part)
             for link in try await next.checkout.submodules(of: part.opened, in: scratch.path, settings: .none) {
                 guard let inner = try await submodule("\(next.checkout.top)/\(link.path)") else { continue }
-                waiting.append((isTop ? link.path : "\(next.path)/\(link.path)", inner))
+                waiting.append((isTop ? link.path : "\(next.path)/\(link.path)", inner, link.commit))
             }
         }
         return parts
     }
 
     private func scratchRepository(of checkout: Checkout, number: Int) async throws -> ScratchRepository {
-        let folder = "\(scratch.path)/\(number)"
+        let folder = "\(scratch.path)/\(label)-\(number)"
         try await pool.run { try makeFolder(folder) }
         return try await ScratchRepository(of: checkout, in: folder)
     }

@@ -14,7 +14,7 @@ struct PulledPart: Encodable, Sendable {
     var uncommitted: String?
     /// How many files it changes.
     var uncommittedFiles: Int?
-    /// Where other branches, tags and the stash are.
+    /// Where other branches, tags, stashes and the work of linked working trees are.
     var others: [String] = []
 
     /// Whether nothing came.
@@ -72,7 +72,7 @@ struct WorkspacePull: Sendable {
                 // A name without a folder of its own can never be in the way again.
                 let flat = name.split(separator: "/").joined(separator: "-")
                 try await checkout.set(
-                    "\(WorkspaceNames.closed)/\(part.names.name)-\(commit.prefix(12))/\(flat)", commit)
+                    "\(WorkspaceNames.closed)/\(part.names.component)-\(commit.prefix(12))/\(flat)", commit)
             }
             try await checkout.remove("\(part.names.machine)/\(name)")
         }

@@ -21,7 +21,8 @@ struct WorkspaceSession: Sendable {
         let git = try GitProgram()
         let (checkout, workspace) = try await WorkspaceSearch(client: client, git: git).find(name, folder: folder)
         return try await withScratch(checkout) { scratch in
-            try await body(
+            try await WorkspaceClaim(workspace: workspace, checkout: checkout, scratch: scratch).ensure()
+            return try await body(
                 WorkspaceSession(
                     client: client, git: git, checkout: checkout, workspace: workspace, scratch: scratch))
         }
@@ -57,12 +58,18 @@ struct WorkspaceSession: Sendable {
             .read(try await parts()) { note($0) }
     }
 
+    /// The git work in the machine that no pull brings.
+    func strayWork(besides works: [PartWork]) async throws -> [StrayWork] {
+        try await StrayWork.search(workspace, besides: works, shell: shell)
+    }
+
     /// Errors: ``ErrorCode/notFound`` where the machine is gone, ``ErrorCode/conflict`` where it does not run.
     func requireRunning() throws(CoveyError) {
         guard let name = workspace.machine, let phase = workspace.phase else {
             throw CoveyError(
                 .notFound, "the VM of workspace \(workspace.name) no longer exists",
-                remedy: "pulled work is kept; clean up with: covey workspace close \(workspace.name)")
+                remedy: "restore it if covey trash ls shows it; pulled work is kept, so you can clean up with: "
+                    + "covey workspace close \(workspace.name)")
         }
         guard phase != .running else { return }
         throw CoveyError(
@@ -84,13 +91,16 @@ struct WorkspaceSearch: Sendable {
 
     /// Workspaces that references of a checkout name, though no machine is theirs.
     func gone(_ checkout: Checkout, besides present: [Workspace]) async throws -> [Workspace] {
-        let references = try await checkout.references(below: WorkspaceNames.root)
-        return references.keys.sorted().compactMap { key in
-            guard key.hasSuffix("/base"), let base = references[key] else { return nil }
-            let name = String(key.dropLast(5))
-            guard !name.contains("/"), !present.contains(where: { $0.name == name }) else { return nil }
-            return Workspace(gone: name, folder: checkout.top, base: base, opened: references["\(name)/opened"] ?? base)
+        var gone: [Workspace] = []
+        for names in try await checkout.workspaces() where !present.contains(where: { $0.name == names.name }) {
+            // A renamed machine takes its references along with its next command.
+            let owner = try await checkout.text(names.owner)
+            guard !present.contains(where: { $0.machineID == owner }), let base = try await checkout.commit(names.base)
+            else { continue }
+            let opened = try await checkout.commit(names.opened) ?? base
+            gone.append(Workspace(gone: names.name, folder: checkout.top, base: base, opened: opened))
         }
+        return gone
     }
 
     /// The workspace of a name, or the only one of the checkout that a folder lies in.
@@ -100,7 +110,7 @@ struct WorkspaceSearch: Sendable {
     func find(_ name: String?, folder: String) async throws -> (Checkout, Workspace) {
         let all = try await all()
         if let name {
-            if let found = all.first(where: { $0.name == name || $0.machine == name }) {
+            if let found = all.first(where: { $0.name == name }) {
                 return (try await checkout(of: found, folder: folder), found)
             }
             do {
@@ -116,7 +126,7 @@ struct WorkspaceSearch: Sendable {
         let checkout = try await Checkout(folder, git: git)
         let references = try await checkout.references(below: WorkspaceNames.root)
         var own: [Workspace] = all.filter { workspace in
-            references["\(workspace.name)/base"] == workspace.base
+            [workspace.names, workspace.origin].contains { references["\($0.component)/base"] == workspace.base }
                 || workspace.folder == WorkspaceNames.labelled(checkout.top)
         }
         own += try await gone(checkout, besides: all)
@@ -138,7 +148,9 @@ struct WorkspaceSearch: Sendable {
         do {
             let here = try await Checkout(folder, git: git)
             if here.top == workspace.folder { return here }
-            if try await here.commit(workspace.names.base) == workspace.base { return here }
+            for names in [workspace.names, workspace.origin] where try await here.commit(names.base) == workspace.base {
+                return here
+            }
         } catch let error as CoveyError where error.code == .invalid || error.code == .denied {
             // Not in a checkout of one's own.
         }
@@ -157,6 +169,7 @@ extension Workspace {
     init(gone name: String, folder: String, base: String, opened: String) {
         self.name = name
         self.folder = folder
+        origin = WorkspaceNames(name: name)
         path = ""
         self.base = base
         self.opened = opened

@@ -14,6 +14,7 @@ struct MachineExec: Action {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
+            await CredentialReceipt.renew(in: vm, client)
             var program = program
             if program.terminal { program.environment.merge(MachineRun.terminalEnvironment) { own, _ in own } }
             guard detach else { return try await client.relay(program, in: vm, detachKeys).code }

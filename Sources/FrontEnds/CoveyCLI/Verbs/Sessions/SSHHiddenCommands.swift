@@ -30,6 +30,7 @@ struct SSHProxyCommand: Verb {
         source.standardInput = { @Sendable () async throws -> [UInt8]? in try await streams.read() }
         let given = source
         return try await global.of(host).connect { client in
+            await CredentialReceipt.renew(in: host.machine, client)
             let exit = try await client.streams.shell(host.machine, access, source: given) { piece in
                 switch piece {
                 case .stdout(let bytes): try await streams.write(STDOUT_FILENO, bytes)

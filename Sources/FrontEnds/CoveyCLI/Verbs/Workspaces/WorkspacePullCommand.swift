@@ -12,7 +12,8 @@ struct WorkspacePullCommand: ClientVerb {
         discussion: """
             Commits go to the branch covey/NAME, which is only fast-forwarded. Uncommitted changes become the commit \
             refs/covey/NAME/machine/uncommitted (for git cherry-pick -n), or with --patch a file (for git apply). The \
-            working tree, index and other branches are not modified.
+            working tree, index and other branches are not modified. Other branches, stashes, notes and the work of linked \
+            worktrees go below refs/covey/NAME/machine. Work in the VM's other repositories is named, and not pulled.
 
             Example: covey workspace pull && git log covey/app
             """)
@@ -30,6 +31,7 @@ struct WorkspacePullCommand: ClientVerb {
     private struct Pulled: Encodable {
         var workspace: String
         var parts: [PulledPart]
+        var notPulled: [StrayWork]
     }
 
     func perform(with client: CoveyClient) async throws -> Int32 {
@@ -46,13 +48,13 @@ struct WorkspacePullCommand: ClientVerb {
             var parts: [PulledPart] = []
             for (pull, update) in decided { parts.append(try await pull.move(update)) }
             if let patch { try await write(patch, pulls) }
-            let place = "\(session.workspace.machine ?? session.workspace.name):\(session.workspace.path)"
-            for path in pulls.flatMap(\.work.innerPaths).map({ GuestText.plain($0) }) {
+            let stray = try await session.strayWork(besides: pulls.map(\.work))
+            for work in stray {
                 note(
-                    "\(path) is a repository created in the VM and was not pulled; copy it with: covey cp "
-                        + "\(place)/\(path) .")
+                    "\(work) was not pulled; copy it with: covey cp \(session.workspace.name):\(GuestText.plain(work.path)) ."
+                )
             }
-            try tell(parts, session.workspace, hasGit: pulls.first?.work.hasGit ?? true)
+            try tell(parts, stray, session.workspace, hasGit: pulls.first?.work.hasGit ?? true)
             return 0
         }
     }
@@ -89,12 +91,13 @@ struct WorkspacePullCommand: ClientVerb {
         }
     }
 
-    private func tell(_ parts: [PulledPart], _ workspace: Workspace, hasGit: Bool) throws {
+    private func tell(_ parts: [PulledPart], _ stray: [StrayWork], _ workspace: Workspace, hasGit: Bool) throws {
         guard global.printed.format == .table else {
             return try global.printed.mutated(
-                Pulled(workspace: workspace.name, parts: parts), name: parts.first?.branch ?? workspace.name)
+                Pulled(workspace: workspace.name, parts: parts, notPulled: stray),
+                name: parts.first?.branch ?? workspace.name)
         }
-        if parts.allSatisfy(\.isEmpty) { Standard.output("nothing new\n") }
+        if parts.allSatisfy(\.isEmpty), stray.isEmpty { Standard.output("nothing new\n") }
         for part in parts {
             let place = part.submodule.map { "submodule \(GuestText.plain($0)): " } ?? ""
             if let branch = part.branch, let commit = part.commit {

@@ -31,6 +31,7 @@ struct VMStartCommand: ClientVerb {
             let asked = try await client.machines.start(name, cold: cold)
             await client.warnOfSeparateLocks(asked.subject)
             try await CreateWait(goal: wait, limit: timeout?.duration, quiet: global.quiet).wait(client, asked)
+            await CredentialReceipt.renew(in: name, client)
             try global.printed.mutated(try await EffectWait(client: client).current(asked.subject), name: name)
         }
     }
