@@ -35,7 +35,6 @@ enum MethodCoverage {
             """
         ),
         ("it changes no value; SecretTests and LongSecretTests run it", "Secrets/RotateKey"),
-        ("it only refuses removals; HistoryTests/removalIsUndone runs it", "Volumes/Protect"),
         (
             "they need etcd members and the CA, which simulated hosts lack; LongClusterTests runs them",
             "Cluster/Initialize Cluster/RotateCA"

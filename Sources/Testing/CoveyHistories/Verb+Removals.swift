@@ -15,7 +15,7 @@ extension Verb {
             try draw.require(source != name)
             return try draw.covey("image tag --force \(source) \(name)", .overwrites(name, with: source))
         },
-        Verb("volume protect", 2) { draw in
+        Verb("volume protect", 2, "Volumes/Protect") { draw in
             let isOn = draw.chance(65)
             let name = try draw.volume().metadata.name
             return try draw.covey("volume protect \(name) \(isOn ? "" : "--off")", .protects(isOn))

@@ -8,14 +8,17 @@ struct StackApplication: Sendable {
     let client: CoveyClient
     let quiet: Bool
     let plan: StackPlan
+    /// Whether a VM is replaced also if the trash cannot keep its root disk.
+    let discards: Bool
     /// The ids of what the plan creates, which the daemon does not know in a dry run.
     private let planned: Set<String>
 
-    init(stack: String, client: CoveyClient, quiet: Bool, plan: StackPlan) {
+    init(stack: String, client: CoveyClient, quiet: Bool, plan: StackPlan, discards: Bool) {
         self.stack = stack
         self.client = client
         self.quiet = quiet
         self.plan = plan
+        self.discards = discards
         planned = Set(plan.steps.filter { $0.action == .create }.map(\.resource.id))
     }
 
@@ -82,7 +85,7 @@ struct StackApplication: Sendable {
             case .replace:
                 let made = try await client.machines.replace(
                     step.resource.name, try await patch(for: step, dryRun: false), revision: step.revision,
-                    dryRun: false)
+                    discards: discards, dryRun: false)
                 try await CreateWait(goal: .ready, limit: nil, quiet: quiet).wait(client, made)
             }
             if step.action != .create, let scheduled = step.newSchedule { try await setSchedule(of: scheduled) }

@@ -60,7 +60,8 @@ struct StackRehearsal: Sendable {
             calls.services.append((resource.name, resource.serviceSettings, try await request(for: step)))
         case (.machines, .replace):
             let patch = try await application.patch(for: reduced(step), dryRun: true)
-            let planned = try await client.machines.replace(resource.name, patch, revision: step.revision, dryRun: true)
+            let planned = try await client.machines.replace(
+                resource.name, patch, revision: step.revision, discards: application.discards, dryRun: true)
             note(step, specs: [planned.subject.spec])
         case (.machines, _): try await checkChange(step, at: index)
         case (.services, _):

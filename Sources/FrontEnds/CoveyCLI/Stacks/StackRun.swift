@@ -6,14 +6,16 @@ internal import CoveyStacks
 struct StackRun: Sendable {
     private let file: Stack
     private let permissions: StackPlan.Permissions
+    private let discards: Bool
     private let client: CoveyClient
     private let quiet: Bool
     /// Its values are those that the daemon has stored.
     private var applied = AppliedStack()
 
-    init(_ file: Stack, _ permissions: StackPlan.Permissions, client: CoveyClient, quiet: Bool) {
+    init(_ file: Stack, _ permissions: StackPlan.Permissions, discards: Bool, client: CoveyClient, quiet: Bool) {
         self.file = file
         self.permissions = permissions
+        self.discards = discards
         self.client = client
         self.quiet = quiet
     }
@@ -114,6 +116,6 @@ struct StackRun: Sendable {
     }
 
     private func application(_ plan: StackPlan) -> StackApplication {
-        StackApplication(stack: file.name, client: client, quiet: quiet, plan: plan)
+        StackApplication(stack: file.name, client: client, quiet: quiet, plan: plan, discards: discards)
     }
 }

@@ -116,7 +116,7 @@ struct WorkspaceOpening: Sendable {
             // Also after Ctrl-C, which has cancelled what runs here.
             try await Task {
                 do {
-                    _ = try await client.machines.delete(machine, force: true)
+                    _ = try await client.machines.delete(machine, force: true, purge: true)
                 } catch let error as CoveyError where error.code == .notFound {
                     // It was never there, or has gone by itself.
                 }

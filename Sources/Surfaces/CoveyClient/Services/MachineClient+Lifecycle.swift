@@ -149,7 +149,9 @@ extension MachineClient {
     /// Deletes a VM, and creates it again with some options changed.
     ///
     /// - Parameter revision: The VM's revision that the patch was made for.
-    package func replace(_ name: String, _ patch: MachinePatch, revision: Int64?, dryRun: Bool) async throws
+    /// - Parameter discards: Whether it is replaced also if the trash cannot keep its root disk.
+    package func replace(_ name: String, _ patch: MachinePatch, revision: Int64?, discards: Bool = false, dryRun: Bool)
+        async throws
         -> Mutation<VirtualMachine>
     {
         let request = Covey_V1_ReplaceVirtualMachineRequest.with {
@@ -158,6 +160,7 @@ extension MachineClient {
             $0.name = name
             $0.patch = Covey_V1_MachinePatch(patch)
             $0.dryRun = dryRun
+            $0.discard = discards
             if let revision { $0.expectedRevision = revision }
         }
         return try await client.once {

@@ -48,11 +48,15 @@ struct ApplyCommand: Verb {
     @Flag(help: "Recreate a VM if a key cannot be changed in place. Its root disk goes to the trash.")
     var replace = false
 
+    @Flag(help: "With --replace: also if the trash cannot keep a VM's root disk.")
+    var discard = false
+
     @Flag(help: "Print the JSON Schema for stack files.")
     var schema = false
 
     func validate() throws {
         if schema == (file != nil) { throw ValidationError("specify either -f FILE or --schema") }
+        if discard, !replace { throw ValidationError("--discard needs --replace") }
     }
 
     func perform() async throws -> Int32 {
@@ -65,7 +69,8 @@ struct ApplyCommand: Verb {
         let declared = try StackFile.read(try await ApplyCommand.text(of: file), path: file == "-" ? "stdin" : file)
         let stack = try await BlockingPool("covey-stack").run { try StackInputs(file: file).resolve(declared) }
         return try await global.connect { client in
-            var run = StackRun(stack, .init(prunes: prune, replaces: replace), client: client, quiet: global.quiet)
+            var run = StackRun(
+                stack, .init(prunes: prune, replaces: replace), discards: discard, client: client, quiet: global.quiet)
             try await run.run(dryRun: dryRun, show: show)
             return 0
         }

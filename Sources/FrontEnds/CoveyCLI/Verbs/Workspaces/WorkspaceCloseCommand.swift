@@ -5,7 +5,7 @@ internal import CoveyModel
 /// `covey workspace close`.
 struct WorkspaceCloseCommand: ClientVerb {
     static let configuration = CommandConfiguration(
-        commandName: "close", abstract: "Close a workspace and delete its VM.",
+        commandName: "close", abstract: "Close a workspace and move its disk to the trash.",
         discussion: """
             Fails if any repository in the VM has work that was not pulled or pushed, unless -f is given. Pulled branches \
             are kept, and pulled commits that are on no branch are kept under refs/covey-closed.
@@ -16,6 +16,7 @@ struct WorkspaceCloseCommand: ClientVerb {
     @OptionGroup var global: GlobalOptions
     @OptionGroup var chosen: WorkspaceOptions
     @OptionGroup var limit: WorkspaceLimit
+    @OptionGroup var purge: PurgeOption
 
     @Flag(name: .shortAndLong, help: "Close even if work has not been pulled or cannot be checked.")
     var force = false
@@ -26,8 +27,8 @@ struct WorkspaceCloseCommand: ClientVerb {
             let owner = try await session.checkout.text(session.names.owner)
             if let id = session.workspace.machineID {
                 if session.workspace.phase == .running { try await removeCredentials(session) }
-                let asked = try await client.machines.delete(id, force: true, graceful: true)
-                try await client.finishShowing(asked.operation, quiet: global.quiet)
+                let asked = try await client.machines.delete(id, force: true, graceful: true, purge: purge.isSet)
+                try await global.finish(deletion: asked.operation, with: client)
             } else {
                 note("vm \(session.workspace.name) was already deleted")
             }
