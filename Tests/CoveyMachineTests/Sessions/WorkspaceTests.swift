@@ -104,7 +104,7 @@ struct WorkspaceTests {
             try await user.sh("git -C \(repository) show refs/covey/review/machine/worktrees/try/uncommitted:new")
                 == "work\n")
         #expect(try await user.covey("workspace", "ls", "-q").lines.sorted() == ["app", "review"])
-        #expect(try await user.covey("workspace", "close", "-f", "review").text == "review\n")
+        #expect(try await user.covey("workspace", "close", "-f", "--purge", "review").text == "review\n")
 
         #expect(try await user.covey("workspace", "ls", "-q").text == "app\n")
         #expect(try await user.covey("workspace", "close", "app").text == "app\n")
@@ -233,7 +233,20 @@ struct WorkspaceTests {
         #expect(removed == "/root/.config/tool/token\n")
         #expect(try await user.machine("secrets", "find /root /dev/.covey-credentials -name token").isEmpty)
         #expect(!(try String(decoding: readFile(user.host.log), as: UTF8.self)).contains(secret))
-        try await user.covey("workspace", "close", "secrets")
+
+        // The trash gets the work, and not the credential.
+        try await user.covey("workspace", "credentials", "secrets")
+        try await user.machine("secrets", "echo late > /workspace/late")
+        try await user.host.succeed("vm", "rm", "-f", "secrets")
+        let entries = try await user.host.succeed("trash", "ls").lines
+        let entry = try #require(entries.first { $0.contains("vm secrets") }?.split(separator: " ").first)
+        try await user.host.succeed("trash", "restore", String(entry))
+        try await user.host.succeed("vm", "start", "secrets")
+        #expect(try await user.machine("secrets", "grep -rl \(secret) /root /workspace 2>/dev/null || :").isEmpty)
+        try await user.covey("workspace", "pull", "secrets")
+        #expect(try await user.sh("git -C \(repository) show covey/secrets:late") == "late\n")
+        try await user.covey("workspace", "close", "--purge", "secrets")
+        #expect(try await !user.host.succeed("trash", "ls").text.contains("vm secrets"))
     }
 
     @Test("what is no checkout, has no commit or no workspace is one clear error, and leaves no machine")
