@@ -52,7 +52,8 @@ extension Operator {
         case .removesStack(let stack):
             fault = after.machines.first { $0.metadata.labels.stackName == stack && !$0.spec.isProtected }
                 .map { "vm \($0.metadata.name) still exists" }
-        case .forksStack(let stack, let copy):
+        case .forksStack(let stack, let copy)
+        where after.stackRecords.contains(where: { $0.metadata.name == copy && $0.spec.removal == nil }):
             fault = records.names(ofStack: stack, as: copy).filter { names.contains($0.key) }.values.sorted()
                 .first { !names.contains($0) }.map { "\($0) does not exist" }
         default: break

@@ -57,7 +57,9 @@ extension Operator {
 
     /// Restores the volumes of a backup in the place of the live ones.
     mutating func restoreVolumes(_ choice: Int, discards: Bool, on host: String) async throws -> Reply? {
-        let backups = try await listBackups()?.filter { !$0.volumeIDs.isEmpty && $0.stackContents == nil } ?? []
+        let backups =
+            try await list([Backup].self, "backup", "ls")?.filter { !$0.volumeIDs.isEmpty && $0.stackContents == nil }
+            ?? []
         guard !backups.isEmpty else { return .nothingToActOn }
         let backup = backups[choice % backups.count]
         let names = backup.volumeIDs.compactMap { trash.volumeNames[$0] }

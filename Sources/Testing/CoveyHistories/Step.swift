@@ -112,8 +112,10 @@ struct Step: Sendable, CustomStringConvertible {
         }
     }
 
-    var description: String {
-        let command = "\(host)$ covey \(words.joined(separator: " "))" + (crowdsDisks ? "  # on nearly full disks" : "")
+    var description: String { line + (crowdsDisks ? "  # on nearly full disks" : "") }
+
+    private var line: String {
+        let command = "\(host)$ covey \(words.joined(separator: " "))"
         return switch action {
         case .write(let marker, let disk, let vm): "\(host)$ covey exec \(vm) ...  # write \(marker) to \(disk), sync"
         case .wait(let seconds): "\(host)$ sleep \(seconds)"

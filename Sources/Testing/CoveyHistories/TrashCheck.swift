@@ -33,9 +33,9 @@ struct TrashCheck {
         disposable.formUnion(present.values.filter { $0.name == name }.map(\.id))
     }
 
-    /// A command has named it for removal.
+    /// A command has named it for removal, which is for good only if it is a VM.
     mutating func noteRemoval(of name: String) {
-        dispose(of: name)
+        disposable.formUnion(present.values.filter { $0.name == name && $0.kind == "vm" }.map(\.id))
     }
 
     /// A command has purged or restored an entry.
@@ -81,7 +81,8 @@ struct TrashCheck {
             present[subject.id] = nil
             guard records.members.contains(subject.host) else { continue }
             if subject.kind == "volume" { try checkUnneeded(subject, records, after: old) }
-            guard !disposable.contains(subject.id) else { continue }
+            // A restore of the cluster may bring back its record without its data.
+            guard disposable.insert(subject.id).inserted else { continue }
             // A write may have come after the last observation.
             if !records.names.contains(subject.name), subject.markers != nil {
                 subject.markers = ledger.allowed(subject.name)
