@@ -144,7 +144,7 @@ struct ReleasedDataTests {
 
     /// The trash keeps an entry for a year at most, which a sample outlives.
     private func renewTrash(_ host: TestHost) async throws {
-        let renew = #"sed -Ei "s/\"at\":\"[^\"]+\"/\"at\":\"$(date -u +%FT%T.000Z)\"/" "$1"/vms/.trash/*/trash.json"#
+        let renew = #"sed -Ei "s/\"at\":\"[^\"]+\"/\"at\":\"$(date -u +%FT%T.000Z)\"/" "$1"/*/.trash/*/trash.json"#
         try await runScript(renew, host.root)
     }
 
@@ -178,8 +178,7 @@ struct ReleasedDataTests {
         #expect(try await host.run("volume", "inspect", "pages").code == 3)
         try await host.succeed("backup", "restore", "--stack", "site", "--no-start")
         #expect(try await mark(host, inVolume: "pages") == ["site"])
-        let image = try #require(try await inspect(host, "vm", "www")["spec"]?["imageID"]?.text)
-        #expect(try await mark(host, inImage: image, at: "/mark") == ["site"])
+        #expect(try await mark(host, onRootDiskOf: "www") == ["site"])
     }
 
     /// A backup reads the disk of a VM in any phase, and its restore turns that into an image.
