@@ -175,6 +175,7 @@ extension HistoryTests {
             #expect(try await scenario.covey("tenant rm acme", exits: 4).contains("volume ledger"))
             #expect(try await scenario.notes("tenant rm --force acme").contains("volume ledger"))
             #expect(try await scenario.trashed == ["volume data"])
+            #expect(try await scenario.notes("node drain c").contains("volume data stays in the trash"))
             #expect(try await scenario.covey("node rm c", exits: 4).contains("volume data in its trash"))
             #expect(try await scenario.notes("node rm --force c").contains("volume data"))
         }

@@ -21,10 +21,12 @@ struct NodeDrainCommand: Verb {
 
     func perform() async throws -> Int32 {
         let steps = try await global.connect { client in
-            try await client.nodes.drain(node) { [quiet = global.quiet] step in
+            let steps = try await client.nodes.drain(node) { [quiet = global.quiet] step in
                 guard !quiet, !step.moved, step.error == nil, let target = step.node else { return }
                 Standard.error("covey: moving \(step.kind.map { "\($0) " } ?? "")\(step.vm) to node \(target)\n")
             }
+            try await reportTrash(client)
+            return steps
         }
         let columns: [Column<DrainStep>] = [
             Column("NAME") { $0.vm },
@@ -42,5 +44,17 @@ struct NodeDrainCommand: Verb {
                     ?? "resolve what is listed, or delete it, and repeat the command; -o yaml has a remedy for each")
         }
         return 0
+    }
+
+    /// The trash does not move, and may have the only copy of some data.
+    private func reportTrash(_ client: CoveyClient) async throws {
+        let entries: [Leak]
+        do { entries = try await client.trash.list(on: node).entries } catch let error as CoveyError
+            where error.code == .denied
+        { return }
+        global.show(
+            notes: entries.filter { !$0.redundant }.map {
+                "\($0.resource ?? $0.kind) stays in the trash of node \(node): covey trash restore \($0.id)"
+            })
     }
 }
