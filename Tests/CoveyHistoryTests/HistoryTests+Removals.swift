@@ -79,7 +79,7 @@ extension HistoryTests {
             try await scenario.covey("vm rm -f pr-web")
             try await scenario.covey("service create --name keeper \(Scenario.size) --replicas 0 --volume pr-up:/d img")
 
-            try scenario.simulated.crowdDisk(of: "a")
+            try await scenario.fleet.apply(.crowdDisk, to: "a")
             #expect(try await scenario.covey("stack rm pr --volumes", exits: 7).contains("--purge"))
             #expect(try await scenario.machine("pr-db").status.phase == .running)
             try await scenario.covey("stack set pr --ttl 5s")
@@ -113,7 +113,7 @@ extension HistoryTests {
             try await scenario.createVolume("other", with: "kept")
             try await scenario.covey("vm create --name brief \(Scenario.size) --node a --label team=blue img")
             try await scenario.covey("snapshot create brief early")
-            try scenario.simulated.crowdDisk(of: "a")
+            try await scenario.fleet.apply(.crowdDisk, to: "a")
             try await scenario.until("the trash is evicted") { _ in try await scenario.trashed.isEmpty }
             #expect(try await scenario.covey("events --reason trashEvicted").contains("volume data: trash:volume_"))
 

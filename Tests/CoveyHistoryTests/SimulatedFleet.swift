@@ -254,9 +254,6 @@ final class SimulatedFleet: Fleet {
         try await rest()
     }
 
-    /// Leaves a host less free space than its trash needs.
-    func crowdDisk(of host: String) throws { try resize(node(host), "size=1g") }
-
     private func resize(_ node: SimulatedNode, _ option: String) throws {
         try check("mount", node.root) { covey_mount("tmpfs", node.root, "tmpfs", COVEY_MOUNT_REMOUNT, option) }
     }

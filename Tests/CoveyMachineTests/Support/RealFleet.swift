@@ -112,7 +112,8 @@ final class RealFleet: Fleet {
         case .cut, .reconnect:
             cut.withLock { _ = event == .cut ? $0.update(with: name) : $0.remove(name) }
             try await host.cutEtcd(event == .cut)
-        case .fillDisk, .freeDisk, .slowDown, .speedUp: throw CoveyError(.unsupported, "the hosts are not simulated")
+        case .fillDisk, .crowdDisk, .freeDisk, .slowDown, .speedUp:
+            throw CoveyError(.unsupported, "the hosts are not simulated")
         }
     }
 
