@@ -1,3 +1,4 @@
+internal import CoreFoundation
 internal import CoveyModel
 internal import CoveyRepositories
 internal import CoveySystem
