@@ -67,7 +67,9 @@ import Testing
         let exported = try StackFile.read(Stack.exported("s", existing).stack.text(), path: "export")
         #expect(try StackPlan(exported, there: existing).isDone)
 
-        let step = try StackPlan(declared, there: [created(plain)], .init(replaces: true)).steps[0]
+        // An action means something only beside a health check.
+        let before = name == "healthAction" ? try self.request(stack("health: 'tcp:1'")) : plain
+        let step = try StackPlan(declared, there: [created(before)], .init(replaces: true)).steps[0]
         let expected: StackStep.Action =
             ["noStart", "cold"].contains(name) ? .keep : field.key.isFixed ? .replace : .change
         #expect(step.action == expected)

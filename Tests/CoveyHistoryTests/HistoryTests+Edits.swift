@@ -13,7 +13,7 @@ private struct Editor {
         ("user", ["nobody", "root"]), ("workdir", ["/a", "/b"]), ("egress", ["closed", "open"]),
         ("description", ["one", "two"]), ("stopTimeout", ["5s", "20s"]), ("priority", ["1", "5"]),
         ("kernel", ["other"]), ("networks", ["[front]", "[back, front]"]), ("diskLimit", ["50M"]),
-        ("readOnly", ["true"]), ("onHostShutdown", ["suspend"]),
+        ("noInit", ["true"]), ("onHostShutdown", ["suspend"]),
     ]
     private static let machineValues = [("restart", ["always"]), ("idleStop", ["9h"]), ("onExpiry", ["stop"])]
     private static let serviceValues = [("replicas", ["1", "2"]), ("drainTimeout", ["1s", "2s"])]

@@ -5,7 +5,7 @@ import Testing
 @Suite("A plan resets what the file has lost, and keeps what was set by hand", .timeLimit(.minutes(10)))
 struct StackEditTests {
     private func file(_ keys: String) throws -> Stack {
-        try StackFile.read("stack: s\nmachines:\n  web: {image: x, \(keys)}", path: "s")
+        try StackFile.read("stack: s\nmachines:\n  web: {image: x, \(keys) }", path: "s")
     }
 
     /// What is stored after a file was applied.

@@ -38,6 +38,32 @@ struct StackAccessTests {
         return backup
     }
 
+    @Test("the digests of files are only for who may use the VM, and a plan is checked with the caller's permissions")
+    func applied() async throws {
+        try await TestCluster.with(nodes: 1) { cluster in
+            try await cluster.addMachine("web") { $0.files = [MachineFile(path: "/pin", content: Array("1234".utf8))] }
+            let owner = try await cluster.token("operator")
+            let limited = try await cluster.token("vm:read vm:change")
+            let files = try await cluster.remote(owner) { try await $0.stacks.applied("s", filesOf: ["web"]).files }
+            #expect(files["machines/web"]?["/pin"]?.sha256.count == 32)
+            #expect(try await cluster.local { try await $0.stacks.applied("s", filesOf: ["web"]).files.isEmpty })
+            try await cluster.remote(limited) { client in
+                var values = AppliedValues()
+                values.resources["networks/front"] = ["egress": ["x"]]
+                var calls = StackCheck()
+                calls.volumes = [.init(name: "data", size: .mebibytes(16))]
+                let errors = [
+                    await failure { try await client.stacks.applied("s", filesOf: ["web"]) },
+                    await failure { try await client.stacks.setApplied("s", values) },
+                    await failure { try await client.stacks.check("s", calls) },
+                ]
+                for (error, permission) in zip(errors, ["vm:use", "network:change", "volume:create"]) {
+                    #expect(error?.code == .denied && error?.message.contains(permission) == true, "\(error as Any)")
+                }
+            }
+        }
+    }
+
     @Test("other tenants' stacks are not found, host access is dropped or refused, and the quota is checked first")
     func tenants() async throws {
         try await TestCluster.with(nodes: 1) { cluster in

@@ -33,6 +33,11 @@ struct StackRehearsal: Sendable {
             }
             if step.mayFreeRoom { mayFreeRoom = true }
         }
+        for permission in Set(plan.steps.flatMap(\.otherPermissions)).sorted()
+        where try await !client.access.can(permission) {
+            problems.append(
+                CoveyError(.denied, "the plan needs the permission \(permission)", remedy: "use a role that has it"))
+        }
         do { lacksKernel = try await client.stacks.check(application.stack, calls) } catch let error as CoveyError
             where error.code != .unavailable && error.code != .cancelled
         {
@@ -127,6 +132,14 @@ struct StackRehearsal: Sendable {
 }
 
 extension StackStep {
+    /// What its calls need that have no dry run.
+    fileprivate var otherPermissions: [String] {
+        guard action != .keep, action != .remove else { return [] }
+        if resource.kind == .images { return ["image:create"] + (action == .change ? ["image:delete"] : []) }
+        guard let every = newSchedule?.text("backupEvery"), every != "none" || action != .create else { return [] }
+        return ["backup:create", "backup:delete", "vm:use"] + (resource.kind == .services ? ["service:change"] : [])
+    }
+
     /// Whether a later step may get quota or capacity that this one gives up.
     fileprivate var mayFreeRoom: Bool {
         let keys = [

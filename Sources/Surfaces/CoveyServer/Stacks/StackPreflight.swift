@@ -6,6 +6,9 @@ internal import CoveyScheduler
 
 /// Checks the calls of a stack's plan as if those before each of them had been made. It changes nothing.
 struct StackPreflight {
+    /// Twice the names that a stack can declare, since a plan also removes and has networks.
+    private static let mostCalls = 2000
+
     let tenant: Tenant
     /// Whether a VM needs the default kernel, and there is none yet.
     private(set) var lacksKernel = false
@@ -31,6 +34,13 @@ struct StackPreflight {
 
     /// Errors: one that names every problem.
     mutating func check(_ request: Covey_V1_CheckStackRequest) async throws {
+        let counts = [
+            request.networks.count, request.networkChanges.count, request.volumes.count, request.volumeChanges.count,
+            request.vms.count, request.services.count, request.changed.count,
+        ]
+        guard counts.reduce(0, +) <= Self.mostCalls else {
+            throw CoveyError(.invalid, "a plan can have at most \(Self.mostCalls) steps", remedy: "split the stack")
+        }
         plannedNetworks = Set(request.networks.map(\.name))
         plannedVolumes = Set(request.volumes.map(\.name))
         for kind in [Permission.Kind.vm, .service, .network] where request.deletedKinds.contains(kind.rawValue) {
