@@ -181,12 +181,14 @@ struct ReleasedDataTests {
         #expect(try await mark(host, onRootDiskOf: "www") == ["site"])
     }
 
-    /// A backup reads the disk of a VM in any phase, and its restore turns that into an image.
+    /// Covey cannot start or back up a VM of a sample, whose kernel is blank, so this flattens the disk's layers itself.
     private func mark(_ host: TestHost, onRootDiskOf name: String) async throws -> [String] {
-        let backup = try await host.succeed("backup", "create", name).lines.joined()
-        try await host.succeed("backup", "restore", backup, "--as", "\(name)-read", "--no-start")
-        let image = try #require(try await inspect(host, "vm", "\(name)-read")["spec"]?["imageID"]?.text)
-        return try await mark(host, inImage: image, at: "/mark")
+        let id = try #require(try await inspect(host, "vm", name)["metadata"]?["id"]?.text)
+        let read = """
+            for disk in "$1"/root*.qcow2 "$1/root.raw"; do [ ! -e "$disk" ] || qemu-img convert -O raw "$disk" "$2"; done
+            debugfs -R 'cat /mark' "$2"; rm "$2"
+            """
+        return try await runScript(read, "\(host.root)/vms/\(id)", "\(host.folder)/flat").lines
     }
 
     private func inspect(_ host: TestHost, _ noun: String, _ name: String) async throws -> JSONValue {
