@@ -59,7 +59,7 @@ extension HistoryTests {
 
             try await scenario.covey("volume create tested --size 16M --label org.testcontainers=true")
             try await scenario.covey("vm create --name box \(Scenario.size) --ttl 5s --label covey.e2b=true img")
-            try await scenario.covey("vm create --name plain \(Scenario.size) --volume /anonymous img")
+            try await scenario.covey("run -d --name plain \(Scenario.size) --volume /anonymous img")
             for line in [
                 "vm rm -f --volumes read-data plain", "snapshot rm --purge saved", "volume rm --purge data",
                 "volume rm tested",
@@ -86,7 +86,7 @@ extension HistoryTests {
             try await scenario.until("the timer waits") { _ in
                 try await scenario.covey("stack ls").contains("the trash cannot keep")
             }
-            #expect(try await scenario.volume("pr-data").status.state == .ready)
+            #expect(try await scenario.read(scenario.writer(of: "pr-data")) == "rehearsed")
 
             try await scenario.fleet.apply(.freeDisk, to: "a")
             try await scenario.until("the copy is gone") { _ in try await !scenario.covey("stack ls -q").contains("pr")

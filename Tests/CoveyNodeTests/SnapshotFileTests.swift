@@ -41,7 +41,7 @@ import Testing
 
     private func remove(_ rig: Rig, _ snapshot: Snapshot) async throws {
         _ = try await rig.repositories.snapshots.requestRemoval(
-            snapshot.metadata.id, node: rig.node, requestID: "rm-\(snapshot.metadata.id)")
+            snapshot.metadata.id, node: rig.node, requestID: "rm-\(snapshot.metadata.id)", disposal: .purge)
         try await nothingLeft(rig)
     }
 

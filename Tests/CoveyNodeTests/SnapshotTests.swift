@@ -71,7 +71,7 @@ import Testing
             #expect(rig.host.guestHostname("vm-\(second.metadata.id)-1") == "b")
             // What they stand on stays until the last of them is gone.
             _ = try await rig.repositories.snapshots.requestRemoval(
-                snapshot.metadata.id, node: rig.node, requestID: "rm")
+                snapshot.metadata.id, node: rig.node, requestID: "rm", disposal: .purge)
             try await rig.eventually("the snapshot is gone") {
                 try await rig.repositories.snapshots.list().items.isEmpty
             }

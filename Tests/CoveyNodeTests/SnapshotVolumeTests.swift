@@ -119,7 +119,9 @@ private struct Database: Sendable {
             try await db.expectCopies(in: second.id)
 
             try await rig.complete(
-                db.records.snapshots.requestRemoval(snapshot.metadata.id, node: rig.node, requestID: "rm").operation)
+                db.records.snapshots.requestRemoval(
+                    snapshot.metadata.id, node: rig.node, requestID: "rm", disposal: .purge
+                ).operation)
             #expect(try rig.snapshots() == [])
             try await db.expectCopies(in: copy.id, holding: "own")
         }
@@ -150,7 +152,7 @@ private struct Database: Sendable {
             let charged = try await db.records.tenants.get(.standard).status.usage[.storage] ?? 0
             let id = try await db.records.snapshots.get(.standard, "one").metadata.id
             try await db.rig.complete(
-                db.records.snapshots.requestRemoval(id, node: db.rig.node, requestID: "rm").operation)
+                db.records.snapshots.requestRemoval(id, node: db.rig.node, requestID: "rm", disposal: .purge).operation)
             let left = try await db.records.tenants.get(.standard).status.usage[.storage] ?? 0
             #expect(sizes[0] > 0 && charged - left == sizes.reduce(0, +))
         }
@@ -248,7 +250,7 @@ private struct Database: Sendable {
             if isCalledOff {
                 try await rig.want(db.id, .stopMachine) { $0.wanted = .stopped }
                 operation = try await db.records.snapshots.requestRemoval(
-                    snapshot.metadata.id, node: rig.node, requestID: "rm"
+                    snapshot.metadata.id, node: rig.node, requestID: "rm", disposal: .purge
                 ).operation
             }
             try rig.start()

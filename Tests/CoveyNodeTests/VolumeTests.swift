@@ -65,7 +65,7 @@ private func dieOnce(at point: String) -> (faults: FaultPoints, died: AsyncStrea
             #expect(try rig.volumeFiles().count == 2)
             for (number, target) in [id, copy.volume.metadata.id].enumerated() {
                 let removal = try await rig.repositories.volumes.requestRemoval(
-                    target, node: rig.node, requestID: "rm-\(number)")
+                    target, disposal: .purge, node: rig.node, requestID: "rm-\(number)")
                 #expect(try await rig.wait(removal.operation).status.state == .succeeded)
             }
             #expect(try rig.volumeFiles() == [])
@@ -182,7 +182,8 @@ private func dieOnce(at point: String) -> (faults: FaultPoints, died: AsyncStrea
                 try rig.start()
             }
             #expect(try await rig.wait(growth.operation).status.state == .succeeded)
-            let removal = try await rig.repositories.volumes.requestRemoval(id, node: rig.node, requestID: "rm")
+            let removal = try await rig.repositories.volumes.requestRemoval(
+                id, disposal: .purge, node: rig.node, requestID: "rm")
             if point == "volume.removed" {
                 try await died.end()
                 await rig.kill()

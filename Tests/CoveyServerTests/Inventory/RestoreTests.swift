@@ -173,8 +173,10 @@ struct RestoreTests {
             let snapshot = try await cluster.addSnapshot("warm", of: id)
             let backup = try await cluster.backup()
             try await cluster.delete(id)
-            try await cluster.finish(records.volumes.requestRemoval(volume, node: b.id, requestID: "1").operation)
-            try await cluster.finish(records.snapshots.requestRemoval(snapshot, node: b.id, requestID: "2").operation)
+            try await cluster.finish(
+                records.volumes.requestRemoval(volume, disposal: .purge, node: b.id, requestID: "1").operation)
+            try await cluster.finish(
+                records.snapshots.requestRemoval(snapshot, node: b.id, requestID: "2", disposal: .purge).operation)
             try await cluster.finish(records.images.requestRemoval(image, node: b.id, requestID: "3").operation)
             try await cluster.finish(records.kernels.requestRemoval(kernel, node: b.id, requestID: "4").operation)
             try await cluster.restore(backup)

@@ -93,18 +93,17 @@ extension Stacks {
         let isCopying = isUnfinished ? try await cancelShares(of: record, from: local) : false
         let belongings = try await remains(of: record, removal)
         let isGone = try await removeWorkloads(belongings, removal, kills: isUnfinished)
-        guard isGone, !isCopying else { return .underWay }
+        guard isGone, !isCopying else {
+            let obstacle =
+                removal.reasonOfMachines == .expired ? belongings.machines.compactMap(\.obstacleToExpiry).first : nil
+            return try await report(obstacle, of: record) ? .waiting : .underWay
+        }
         // A volume that is anonymous or a replica's no longer belongs to the stack once its VM is gone.
         let volumes = removal.volumes.union(belongings.volumes.map(\.metadata.id))
         let (isRemoving, obstacle) = try await removeVolumes(volumes, of: record, removal, from: local)
-        if obstacle != removal.obstacle {
-            try await table.rewriteSpec(record.metadata.id) { loaded in
-                if loaded.record.spec.removal == removal { loaded.record.spec.removal?.obstacle = obstacle }
-            }
-            return .underWay
-        }
-        if isRemoving { return .underWay }
-        if obstacle != nil { return .waiting }
+        let isWaiting = try await report(obstacle, of: record)
+        if isRemoving || obstacle != removal.obstacle { return .underWay }
+        if isWaiting { return .waiting }
         for network in belongings.networks {
             _ = try await unlessInUse {
                 try await Networks(core).remove(
@@ -117,6 +116,16 @@ extension Stacks {
             }
         }
         return isRemoved ? .done : .underWay
+    }
+
+    /// Stores why a removal waits, and returns whether it does.
+    private func report(_ obstacle: String?, of record: StackRecord) async throws -> Bool {
+        if obstacle != record.spec.removal?.obstacle {
+            try await table.rewriteSpec(record.metadata.id) { loaded in
+                if loaded.record.spec.removal == record.spec.removal { loaded.record.spec.removal?.obstacle = obstacle }
+            }
+        }
+        return obstacle != nil
     }
 
     /// What a removal has yet to remove. An unfinished fork may still create records after the request.
@@ -150,9 +159,13 @@ extension Stacks {
     private func removeWorkloads(_ belongings: StackBelongings, _ removal: StackRemoval, kills: Bool) async throws
         -> Bool
     {
-        let reason = DeletionReason(stored: removal.reason)
+        let reason = removal.reasonOfMachines
         let machines = belongings.machines.filter { !$0.spec.isProtected || reason == .failedCreation }
         for machine in machines where !machine.spec.deleting {
+            guard reason != .expired else {
+                try await expire(machine)
+                continue
+            }
             _ = try await unlessInUse {
                 _ = try await Machines(core).updateSpec(machine.metadata.id, kind: .deleteMachine) { spec in
                     guard spec.markDeleted(because: reason) else { return }
@@ -172,6 +185,19 @@ extension Stacks {
             }
         }
         return machines.isEmpty && belongings.services.isEmpty
+    }
+
+    /// Ends a VM's time to live. Its node deletes it once the trash has room for its root disk.
+    private func expire(_ machine: VirtualMachine) async throws {
+        let now = core.now()
+        guard machine.spec.expiresAt.map({ $0 > now }) ?? true || !machine.spec.isDeletedAtExpiry else { return }
+        _ = try await unlessInUse {
+            _ = try await Machines(core).updateSpec(machine.metadata.id) { spec in
+                spec.expiresAt = now
+                spec.pendingTTL = nil
+                spec.onExpiry = nil
+            }
+        }
     }
 
     /// Returns whether a node is still removing one, and why another has to wait. One that is needed elsewhere stays.
@@ -206,6 +232,23 @@ extension Stacks {
             return false
         }
         return true
+    }
+}
+
+extension StackRemoval {
+    /// A purge does not wait for room in the trash.
+    fileprivate var reasonOfMachines: DeletionReason {
+        let reason = DeletionReason(stored: reason)
+        return reason == .expired && disposal == .purge ? .purged : reason
+    }
+}
+
+extension VirtualMachine {
+    /// Why its node keeps it although its time to live has ended.
+    fileprivate var obstacleToExpiry: String? {
+        let refusal = status.conditions.first { $0.type == .expiring && $0.reason == "Refused" }
+        guard let refusal, !spec.deleting, !spec.isProtected else { return nil }
+        return "vm \(metadata.name) stays: \(refusal.message)"
     }
 }
 

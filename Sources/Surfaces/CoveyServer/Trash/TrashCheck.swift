@@ -29,7 +29,7 @@ struct TrashCheck: Sendable {
         add(snapshot.metadata, "snapshot", on: snapshot.status.node) { $0.snapshots.append(snapshot.metadata.id) }
     }
 
-    /// A silent node is not asked: it decides when it carries the command out.
+    /// A node that cannot be asked decides when it carries the command out.
     ///
     /// - Parameter alternative: What deletes the data all the same, such as `add --purge`.
     /// - Throws: ``ErrorCode/exhausted``.
@@ -64,6 +64,8 @@ struct TrashCheck: Sendable {
                 return response.hasObstacle ? response.obstacle : nil
             } catch let error as CoveyError where error.code == .unsupported {
                 return "node \(try await context.repositories.nodes.name(of: node)) is not upgraded"
+            } catch let error as CoveyError where error.code == .unavailable {
+                return nil
             }
         }
     }
