@@ -47,7 +47,8 @@ final class NodeServices: Sendable {
         node = NodeContext(host)
         starts = StartQueue(slots: host.settings.concurrentStarts)
         machines = NodeMachines(repositories.machines, on: node.id)
-        inventory = NodeInventory(node, host: host)
+        layers = DiskLayers(node, disks: host.disks, images: host.images)
+        inventory = NodeInventory(node, host: host, layers: layers)
         recorder = InventoryRecorder(inventory, isInCluster: host.peers != nil)
         drivers = Drivers(all: host.drivers, node: node)
         disk = DiskMonitor(node, diskLeft: host.diskLeft, reserve: host.reserve)
@@ -65,7 +66,6 @@ final class NodeServices: Sendable {
             probe: host.probeNodes)
         sleep = SleepController(node, machines: repositories.machines, traffic: host.network as? any TrafficWatch)
         volumeDisks = VolumeDisks(node, records: repositories.volumes, library: host.volumes)
-        layers = DiskLayers(node, disks: host.disks, images: host.images)
         templates = Templates(node, memories: host.memories, layers: layers)
         let memories = SharedMemories(node, drivers: drivers)
         bootTemplates = BootTemplates(

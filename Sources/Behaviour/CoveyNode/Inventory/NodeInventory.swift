@@ -38,10 +38,12 @@ final class NodeInventory: Sendable {
     let images: any ImageLibrary
     let kernels: any KernelLibrary
     let volumes: any VolumeLibrary
+    private let layers: DiskLayers
     private let cached = Mutex<State?>(nil)
 
-    init(_ node: NodeContext, host: MachineHost) {
+    init(_ node: NodeContext, host: MachineHost, layers: DiskLayers) {
         self.node = node
+        self.layers = layers
         (repositories, images, kernels, volumes) = (host.repositories, host.images, host.kernels, host.volumes)
     }
 
@@ -119,9 +121,9 @@ final class NodeInventory: Sendable {
         }
         guard try await !state().retained.contains("\(id)") else { return }
         // Superseded disks are of no use without it.
-        for entry in try await node.trashEntries() where entry.record?.note.backing == id {
-            try await node.gate.evict(entry, because: "the image below it was removed")
-        }
+        let entries = try await node.trashEntries().filter { $0.record?.note.backing == id }
+        for entry in entries { try await node.gate.evict(entry, because: "the image below it was removed") }
+        if !entries.isEmpty { try await layers.collect() }
         try await node.gate.discard(.image(id), because: .requested)
     }
 
