@@ -31,7 +31,7 @@ struct EveryMethodTests {
     private static let workloads: Set = [
         "VirtualMachines", "Consoles", "Shells", "Streams", "Images", "Registries", "Catalogs", "Kernels", "Volumes",
         "Snapshots", "Pools", "Networks", "Operations", "Events", "Tasks", "Backups", "Secrets", "Services",
-        "Stacks",
+        "Stacks", "Trash",
     ]
     private static let forNodes = PeerService.declaration.rules.keys.map { $0.split(separator: "/").map(String.init) }
         .map {
@@ -44,7 +44,7 @@ struct EveryMethodTests {
         let path = "\(service)/\(method.name)"
         let reads = [
             "Get", "List", "Watch", "Wait", "ListExecs", "ListPorts", "ListConnections", "GetFigures", "Count",
-            "ListStores",
+            "ListStores", "GetApplied",
         ]
         .contains(
             method.name)

@@ -29,8 +29,10 @@ struct TrashService: Covey_V1_Trash.SimpleServiceProtocol, APIService {
     func purge(request: Covey_V1_PurgeTrashEntryRequest, context call: ServerContext) async throws
         -> Covey_V1_PurgeTrashEntryResponse
     {
+        let isOperator = Caller.acting.may(Permission(.node, .delete), in: nil)
+        if !isOperator { try requireForAnyKind(.delete, in: request.tenant) }
         let entry = try await find(request.name, byName: false, in: request.tenant, on: request.node)
-        if !Caller.acting.may(Permission(.node, .delete), in: nil) { try entry.leak.require(.delete) }
+        if !isOperator { try entry.leak.require(.delete) }
         try await context.bounded("purging \(entry.leak.id)") {
             try await $0.purge(on: entry.node, leak: entry.leak.id)
         }
@@ -40,6 +42,7 @@ struct TrashService: Covey_V1_Trash.SimpleServiceProtocol, APIService {
     func restore(request: Covey_V1_RestoreTrashEntryRequest, context call: ServerContext) async throws
         -> Covey_V1_RestoreTrashEntryResponse
     {
+        try requireForAnyKind(.create, in: request.tenant)
         let entry = try await find(request.name, byName: true, in: request.tenant, on: request.node)
         try entry.leak.require(.create)
         try entry.leak.require(.use)
@@ -62,6 +65,14 @@ struct TrashService: Covey_V1_Trash.SimpleServiceProtocol, APIService {
             $0.resource = .init(ResourceReference("volume", name))
             $0.notes = notes
         }
+    }
+
+    /// Refuses a caller that could act on no entry, before any node is asked.
+    private func requireForAnyKind(_ verb: Permission.Verb, in name: String) throws {
+        let tenant = try Tenant(named: name)
+        let kinds: [Permission.Kind] = [.vm, .snapshot]
+        if kinds.contains(where: { Caller.acting.may(Permission($0, verb), in: tenant) }) { return }
+        try Caller.acting.require(Permission(.volume, verb), in: tenant)
     }
 
     private func replace(_ name: String, in tenant: Tenant, by entry: TrashSurvey.Entry, disposal: Disposal)
