@@ -19,9 +19,9 @@ extension Operator {
         }
     }
 
-    /// The messages of the events that report an early eviction.
+    /// The events that report an early eviction, each as the id of its data and its message.
     func evictions() async throws -> [String] {
-        try await list([Event].self, "events", "--reason", "trashEvicted")?.map(\.message) ?? []
+        try await list([Event].self, "events", "--reason", "trashEvicted")?.map { "\($0.targetID) \($0.message)" } ?? []
     }
 
     /// The items that a command lists; nil if no host can list them all.
