@@ -90,7 +90,7 @@ def backups(daemon: Daemon, rounds: int, programs: str) -> list[Figure]:
         during_snapshot = longest_silence(daemon, "plain", "snapshot", "create", "plain", f"s{number}")
         pairs["silence"].append((during_backup, during_snapshot))
     daemon.run("vm", "rm", "-f", "large", "small", "empty", "plain")
-    daemon.run("volume", "rm", "large", "small", "empty")
+    daemon.run("volume", "rm", "--purge", "large", "small", "empty")
     references = [
         ("first", "s", "restic alone", "≤ 1.3"), ("empty", "s", "a 1G volume", "1"),
         ("memory", "MiB", "a backup of 1 MiB", "1"), ("silence", "ms", "a snapshot", "≤ 1"),

@@ -79,7 +79,7 @@ def starts(daemon, rounds, programs):
         taken["pool"].append(timed(daemon, "run", "-d", "--pool", "bench", "--name", "taken")[0])
         daemon.run("vm", "rm", "-f", "source", "copy", "taken")
     daemon.run("pool", "rm", "bench")
-    daemon.run("snapshot", "rm", "seed")
+    daemon.run("snapshot", "rm", "--purge", "seed")
     return [
         *percentiles("start-fork", taken["fork"], taken["cold"], "cold boot", goal="at most 0.10"),
         *percentiles("start-pool", taken["pool"], taken["cold"], "cold boot", goal="at most 0.03"),
@@ -172,7 +172,7 @@ def snapshot_pause(daemon, rounds, programs):
             taken = json.loads(daemon.run("snapshot", "inspect", f"pause-{number}", "-o", "json"))
             still.append(taken["status"]["stoodStillMilliseconds"])
             daemon.run("vm", "rm", "-f", "source")
-            daemon.run("snapshot", "rm", f"pause-{number}")
+            daemon.run("snapshot", "rm", "--purge", f"pause-{number}")
         size = memory.lower()
         figures += [alone(f"snapshot-pause-{size}", still, "ms"), alone(f"snapshot-silence-{size}", silent, "ms")]
     return figures

@@ -91,7 +91,7 @@ export_and_import() {
     covey snapshot restore imported --as arrived
     same 'disk memory' "$(on_disk arrived '/mark /dev/shm/mark' | xargs)"
     covey rm -f arrived
-    covey snapshot rm imported
+    covey snapshot rm --purge imported
 }
 
 volumes() {
@@ -118,7 +118,7 @@ backup() {
     covey backup create db
     same "$boot" "$(boot_id db)"
     covey rm -f db
-    covey volume rm data
+    covey volume rm --purge data
     covey backup restore "$(covey backup ls -q)" --as db
     same 'root unsynced volume unsynced' "$(on_disk db '/mark /data/mark' | xargs)"
     covey rm -f db
@@ -136,12 +136,12 @@ stack_backup() {
     covey backup create --stack pair
     same "$boot" "$(boot_id first)"
     covey rm -f first second
-    covey volume rm kept
+    covey volume rm --purge kept
     covey backup restore --stack pair
     contains 'driver: firecracker' "$(covey vm explain first)"
     same 'volume root' "$(on_disk first /data/mark) $(on_disk second /mark)"
     covey rm -f first second
-    covey volume rm kept
+    covey volume rm --purge kept
 }
 
 # The guest gets I/O errors, and what it had synced is there after a restart.

@@ -81,8 +81,8 @@ is_clean() { same '' "$(leftovers)"; }
 # The last step.
 remove_all() {
     covey ps -aq | xargs -r covey rm -f
-    covey snapshot ls -q | xargs -r covey snapshot rm
-    covey volume ls -q | xargs -r covey volume rm
+    covey snapshot ls -q | xargs -r covey snapshot rm --purge
+    covey volume ls -q | xargs -r covey volume rm --purge
     eventually is_clean
 }
 

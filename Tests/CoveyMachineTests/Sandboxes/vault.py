@@ -159,7 +159,7 @@ print(sum(1 for one in held if one and echoes(one)))"""
         calls = ["secret ls", "secret inspect api", "vm inspect agent", "vm connections agent", "audit ls", "events"]
         (out / "replies").write_text("".join(covey(*call.split(), "-o", "json") for call in calls))
         covey("snapshot", "create", "agent", "memory")
-        self.addCleanup(covey, "snapshot", "rm", "memory")
+        self.addCleanup(covey, "snapshot", "rm", "--purge", "memory")
 
         def files_with(text):
             words = ["grep", "-rlFsz", "--exclude-dir=images", "-e", text, HOST]
@@ -171,7 +171,7 @@ print(sum(1 for one in held if one and echoes(one)))"""
 
     def test_copies_use_the_current_value(self):
         covey("snapshot", "create", "agent", "warm")
-        self.addCleanup(covey, "snapshot", "rm", "warm")
+        self.addCleanup(covey, "snapshot", "rm", "--purge", "warm")
         covey("pool", "create", "ci", "--from", "warm", "--size", "1")
         self.addCleanup(covey, "pool", "rm", "ci")
         covey("vm", "suspend", "agent")
@@ -252,7 +252,7 @@ class Sandboxes(Case):
             seed.commands.run(SERVER, background=True, timeout=0).disconnect()
             self.assertEqual(seed.commands.run(CALL_SERVER, timeout=180).stdout.strip(), digest(""))
             seed.create_snapshot(name="server")
-        self.addCleanup(covey, "snapshot", "rm", "server")
+        self.addCleanup(covey, "snapshot", "rm", "--purge", "server")
         covey("pool", "create", "servers", "--from", "server", "--size", "1")
         self.addCleanup(covey, "pool", "rm", "servers")
         covey("secret", "rotate-key")
