@@ -40,6 +40,7 @@ extension SnapshotRestoreCommand {
         restore.place = place
         restore.cold = false
         restore.force = false
+        restore.discard = false
         restore.timeout = nil
         return restore
     }
