@@ -1,4 +1,3 @@
-@testable import CoveyCluster
 import CoveyModel
 import CoveyNode
 import CoveyRepositories
@@ -6,6 +5,8 @@ import CoveySystem
 import Glibc
 import Logging
 import Testing
+
+@testable import CoveyCluster
 
 @Suite("Migrations of a daemon's root", .timeLimit(.minutes(1)))
 struct FormatUpgradeTests {

@@ -1,8 +1,9 @@
 internal import CoveyModel
-@testable internal import CoveyRepositories
 internal import CoveyTesting
 internal import Synchronization
 internal import Testing
+
+@testable internal import CoveyRepositories
 
 @Suite("Migrations of the store", .timeLimit(.minutes(1)))
 struct StoreMigratorTests {
@@ -34,7 +35,8 @@ struct StoreMigratorTests {
     }
 
     private func mark(_ store: MemoryStore, format: Int) async throws {
-        try await store.put("meta/format", #"{"data":{"oldest":\#(format),"program":"0.4.0"},"kind":"meta.format","v":1}"#)
+        try await store.put(
+            "meta/format", #"{"data":{"oldest":\#(format),"program":"0.4.0"},"kind":"meta.format","v":1}"#)
     }
 
     private func contents(_ store: MemoryStore) async throws -> [String] {
@@ -73,7 +75,9 @@ struct StoreMigratorTests {
         #expect(try await store.currentRevision() == revision && copies == [format])
     }
 
-    @Test("after a kill at any step, the copy is of the old store, older programs refuse any change, and a repeat finishes")
+    @Test(
+        "after a kill at any step, the copy is of the old store, older programs refuse any change, and a repeat finishes"
+    )
     func kills() async throws {
         var kills = 0
         while true {
