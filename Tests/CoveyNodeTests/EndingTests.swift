@@ -58,7 +58,7 @@ import Testing
         // It declares `markDeleted`.
         "MachineSpec": nil,
         // Other resources.
-        "Volumes": nil, "Snapshots": nil, "Tasks": nil, "ServicesService": nil, "ServicesClient": nil,
+        "Volumes+Removal": nil, "Snapshots": nil, "Tasks": nil, "ServicesService": nil, "ServicesClient": nil,
     ]
 
     @Test("all code that asks for the end of a VM has a row")

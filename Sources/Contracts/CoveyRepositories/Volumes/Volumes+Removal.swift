@@ -14,20 +14,22 @@ extension Volumes {
         let id = volume.metadata.id
         let name = volume.metadata.name
         let tenant = try Tenant(volume.metadata.tenant)
-        try volume.spec.checkReleased(name, but: machine)
-        if let user = try await claimants(of: id).first?.metadata.name {
-            throw Self.needed(
-                name, "is used by vm \(user)", "remove it there first: covey vm set \(user) --no-volume \(name)")
-        }
+        try volume.spec.checkUnprotected(name)
         let copies = try await table.list(tenant, mention: "\(id)").items
         if let copy = copies.first(where: { $0.spec.source == id && $0.status.state.isAwaited }) {
             throw Self.needed(name, "is being copied to \(copy.metadata.name)", "wait until the copy has finished")
         }
-        guard reason != .failedCreation else { return }
-        try await Tasks(core: core).checkUnused(volume.metadata, kind: "volume")
-        guard reason != .replaced else { return }
-        try await Services(core: core).checkUnused(volume.metadata, kind: "volume")
-        guard let stack else { return }
+        // They come before their VMs, which a user cannot change.
+        if reason != .failedCreation { try await Tasks(core: core).checkUnused(volume.metadata, kind: "volume") }
+        if reason != .failedCreation, reason != .replaced {
+            try await Services(core: core).checkUnused(volume.metadata, kind: "volume")
+        }
+        if let user = try await claimants(of: id).first?.metadata.name {
+            throw Self.needed(
+                name, "is used by vm \(user)", "remove it there first: covey vm set \(user) --no-volume \(name)")
+        }
+        try volume.spec.checkReleased(name, but: machine)
+        guard let stack, reason != .failedCreation else { return }
         for other in try await Stacks(core: core).list(tenant).items
         where other.metadata.name != stack && other.spec.removal == nil && other.spec.declaration.volumes.contains(name)
         { throw Self.needed(name, "is declared by stack \(other.metadata.name)", "covey volume rm \(name)") }
@@ -74,7 +76,7 @@ extension Volumes {
 
 extension VolumeSpec {
     /// The part of ``Volumes/checkUnneeded(_:because:by:but:)`` that the volume's own record answers.
-    package func checkReleased(_ name: String, but machine: MachineID?) throws(CoveyError) {
+    fileprivate func checkReleased(_ name: String, but machine: MachineID?) throws(CoveyError) {
         try checkUnprotected(name)
         guard let user = attachments.first(where: { $0.machine != machine })?.name else { return }
         throw Volumes.needed(name, "is attached to vm \(user)", "detach it first: covey volume detach \(name) \(user)")
