@@ -41,9 +41,9 @@ struct StackAccessTests {
     @Test("the digests of files are only for who may use the VM, and a plan is checked with the caller's permissions")
     func applied() async throws {
         try await TestCluster.with(nodes: 1) { cluster in
-            try await cluster.addMachine("web") { $0.files = [MachineFile(path: "/pin", content: Array("1234".utf8))] }
             let owner = try await cluster.token("operator")
             let limited = try await cluster.token("vm:read vm:change")
+            try await cluster.addMachine("web") { $0.files = [MachineFile(path: "/pin", content: Array("1234".utf8))] }
             let files = try await cluster.remote(owner) { try await $0.stacks.applied("s", filesOf: ["web"]).files }
             #expect(files["machines/web"]?["/pin"]?.sha256.count == 32)
             #expect(try await cluster.local { try await $0.stacks.applied("s", filesOf: ["web"]).files.isEmpty })
