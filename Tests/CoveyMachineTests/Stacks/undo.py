@@ -54,7 +54,8 @@ def query(service, text):
 
 class Tenant(unittest.TestCase):
     def test(self):
-        covey("image share software")
+        covey("cluster init --advertise 192.0.2.1")
+        eventually(lambda: covey("image share software"))
         covey(f"kernel share {covey('kernel ls -q')}")
         password = f"{os.environ['CLUSTER']}/password"
         with open(password, "w", encoding="utf-8") as file:
