@@ -3,6 +3,8 @@ package struct RestoredMachine: Sendable {
     @Boxed package var request: MachineRequest
     /// What differs from the original, for people.
     package private(set) var notes: [String] = []
+    /// Whether the root disk has the request's files, perhaps changed since, so that they must not be written again.
+    package let hasFiles: Bool
 
     /// The VM as it was, but stopped, and without anything that deletes it or gives it access to the host.
     package init(_ manifest: BackupManifest, name: String, isInCluster: Bool) {
@@ -10,6 +12,7 @@ package struct RestoredMachine: Sendable {
         let spec = original.spec
         // A copy beside the original must not take its place in a stack, or its DNS names.
         let isReplacement = name == original.metadata.name && spec.service == nil
+        hasFiles = original.status.hasFiles == true || original.status.copiedFrom != nil
         request = MachineRequest(settingsOf: spec)
         request.name = name
         request.noStart = true
@@ -17,8 +20,8 @@ package struct RestoredMachine: Sendable {
         request.labels = isReplacement ? original.metadata.labels : original.metadata.copiedLabels
         request.labels[Pool.label] = nil
         request.labels[ReplicatedService.label] = nil
-        // The root disk has them, perhaps changed since.
-        if original.status.hasFiles == true { request.files = [] }
+        // A stack compares its file with them.
+        if hasFiles { request.files = isReplacement ? spec.files.filter { $0.content != nil } : [] }
         request.networks = spec.networks.map { old in
             var attachment = NetworkAttachment(network: old.network)
             if isReplacement { attachment.aliases = old.aliases }

@@ -40,7 +40,7 @@ package struct MachinePatch: Hashable, Sendable {
             request.setCommand(words.isEmpty ? [] : try CommandOverride(arguments: words).resolved(in: image))
         }
         func isReplaced(_ file: MachineFile) -> Bool {
-            sets(file.path.hasPrefix(HostFile.seedDirectory) ? .userData : .files)
+            sets(HostFile.seedPaths.contains(file.path) ? .userData : .files)
         }
         // A client cannot read a file back, so it keeps one by listing it without contents.
         var listed: Set<String> = []

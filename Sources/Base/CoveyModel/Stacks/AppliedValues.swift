@@ -21,7 +21,7 @@ package struct AppliedValues: Hashable, Codable, Sendable {
     }
 
     /// The same for a restored stack, or for a fork, whose members publish their ports on free ones.
-    package func renamed(_ names: StackNames, isFork: Bool) -> AppliedValues {
+    package func renamed(_ names: StackNames, isFork: Bool, keepsClusterPorts: Bool = false) -> AppliedValues {
         var renamed = AppliedValues()
         for (resource, old) in resources {
             let kind = Self.kind(of: resource)
@@ -31,10 +31,12 @@ package struct AppliedValues: Hashable, Codable, Sendable {
                 let volume = String(mount.prefix { $0 != ":" })
                 return names.volume(volume) + mount.dropFirst(volume.count)
             }
-            if isFork, old["ports"] ?? old["clusterPorts"] != nil {
-                let ports = ((old["ports"] ?? []) + (old["clusterPorts"] ?? [])).compactMap { PublishedPort($0) }
-                let free = ports.map { PublishedPort(hostPort: 0, guestPort: $0.guestPort, transport: $0.transport) }
-                keys["ports"] = Set(free.map(\.description)).sorted()
+            if names.isCopy {
+                keys["networks"] = old["networks"]?.map { Self.networks($0, ofCopyOf: name, names) }
+                let ofCluster: [String] = old["clusterPorts"] ?? []
+                let ofHost: [String] = (old["ports"] ?? []) + (keepsClusterPorts ? [] : ofCluster)
+                keys["ports"] = isFork ? Self.free(ofHost, keepsAddress: false) : nil
+                keys["clusterPorts"] = keepsClusterPorts ? Self.free(ofCluster, keepsAddress: true) : nil
             }
             let newName =
                 switch kind {
@@ -45,6 +47,28 @@ package struct AppliedValues: Hashable, Codable, Sendable {
             renamed.resources["\(kind)/\(newName)"] = keys
         }
         return renamed
+    }
+
+    /// A copy is on the copies of the networks, with other addresses, and its original's name is an alias there.
+    private static func networks(_ entry: String, ofCopyOf original: String, _ names: StackNames) -> String {
+        let lines: [String] = entry.split(separator: "\n").compactMap { (line: Substring) -> String? in
+            guard let old = NetworkAttachment(String(line)) else { return nil }
+            var attachment = NetworkAttachment(network: names.name(old.network))
+            attachment.aliases = old.aliases.contains(original) ? old.aliases : old.aliases + [original]
+            return attachment.text
+        }
+        return lines.joined(separator: "\n")
+    }
+
+    /// The same ports with any number on the host; nil if there are none.
+    private static func free(_ entries: [String], keepsAddress: Bool) -> [String]? {
+        let ports: [String] = entries.compactMap { (entry: String) -> String? in
+            guard var port = PublishedPort(entry) else { return nil }
+            port.hostPort = 0
+            let plain = PublishedPort(hostPort: 0, guestPort: port.guestPort, transport: port.transport)
+            return keepsAddress ? port.description : plain.description
+        }
+        return ports.isEmpty ? nil : Set(ports).sorted()
     }
 }
 

@@ -102,8 +102,9 @@ enum Codecs {
 
     /// The daemon never returns file contents, so only the guest paths are compared here. A plan adds the digests.
     static let files = FieldCodec<HostFile>.text { HostFile($0) }.list.matching { existing, declared in
-        Set(existing.map(\.target)).symmetricDifference(declared.map(\.target))
-            .allSatisfy { $0.hasPrefix(HostFile.seedDirectory) }
+        let present: Set<String> = Set(existing.map(\.target))
+        let wanted: Set<String> = Set(declared.map(\.target))
+        return wanted.isSubset(of: present) && present.subtracting(wanted).isSubset(of: HostFile.seedPaths)
     }
 
     static var command: FieldCodec<[String]> {

@@ -90,7 +90,8 @@ extension MachineField {
         "ttl", flag: "ttl", Codecs.duration.orNone, example: "2h",
         about: "Delete the VM this long after its creation, such as 2h, or none.",
         isExported: false, standard: .text("none"), diff: .text("expiresAt") { $0.expiresAt?.description },
-        read: { $0.spec.expiresAt?.since($0.metadata.createdAt) }, create: { $0.ttl = $1 })
+        read: { $0.spec.expiresAt?.since($0.metadata.createdAt) }, create: { $0.ttl = $1 },
+        update: { $0.life.expiry = $1.new.map { ExpiryChange.after($0) } ?? ExpiryChange.never })
 
     package static let onExpiry = MachineField(
         "onExpiry", flag: "on-expiry", Codecs.choice(ExpiryAction.self), example: "suspend",

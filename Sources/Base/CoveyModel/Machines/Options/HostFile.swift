@@ -2,6 +2,10 @@
 package struct HostFile: Hashable, Sendable, CustomStringConvertible {
     /// The guest directory of cloud-init's NoCloud data source.
     package static let seedDirectory = "/var/lib/cloud/seed/nocloud"
+    /// The files that are generated for `userData`.
+    package static let seedPaths: Set<String> = [
+        "\(seedDirectory)/user-data", "\(seedDirectory)/meta-data", "\(seedDirectory)/network-config",
+    ]
 
     /// The path on the host.
     package let source: String
