@@ -7,6 +7,9 @@ internal import Glibc
 ///
 /// The first entry is the source itself under its own name, or `./` where a folder's content is meant (`DIR/.`).
 package final class Packer {
+    /// Ends the note for a socket, which has no content that a copy could lack.
+    package static let socketNote: String = " is a socket and was skipped"
+
     /// How a source is packed.
     package struct Options: Hashable, Sendable {
         /// Whether a source that is a symbolic link is followed; links in it never are.
@@ -111,7 +114,7 @@ package final class Packer {
             if options.staysOnFileSystem, isMountedFile(facts, in: folder.descriptor) { continue }
             let name = folder.name + [47] + next
             if try !entry(at: folder.descriptor, next, name: name, path: path, facts, follows: false) {
-                onNote("\(displayed(path)) is a socket and was skipped")
+                onNote(displayed(path) + Packer.socketNote)
             }
         }
         try put(TarHeader.end)

@@ -10,7 +10,7 @@ struct PruneOptions: ParsableArguments, Sendable {
     @Flag(help: "Show what would be deleted without deleting it.")
     var dryRun = false
 
-    /// Returns if the command may go on. Without a terminal it needs `--force` even if nothing would be deleted, so that
+    /// Returns if the command may continue. Without a terminal it needs `--force` even if nothing would be deleted, so that
     /// a script fails on its first run.
     ///
     /// - Parameter doomed: What would be deleted, for the question; nil if nothing would.

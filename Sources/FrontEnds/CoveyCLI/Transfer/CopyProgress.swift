@@ -1,3 +1,4 @@
+internal import CoveyArchive
 internal import CoveyModel
 internal import Glibc
 internal import Synchronization
@@ -8,6 +9,7 @@ final class CopyProgress: Sendable {
         var bytes: Int64 = 0
         var said: ContinuousClock.Instant
         var isShown = false
+        var isPartial: Bool = false
     }
 
     private let quiet: Bool
@@ -54,10 +56,14 @@ final class CopyProgress: Sendable {
         if succeeded { write("copied \(CopyProgress.line(bytes, ContinuousClock.now - begin))\n") }
     }
 
+    /// Whether a device or an attribute was left out.
+    var isPartial: Bool { state.withLock { $0.isPartial } }
+
     /// Something was left out.
     func note(_ text: String) {
         let wasShown = state.withLock { state in
             defer { state.isShown = false }
+            if !text.hasSuffix(Packer.socketNote) { state.isPartial = true }
             return state.isShown
         }
         write("\(wasShown ? "\r\u{1B}[K" : "")note: \(text)\n")

@@ -62,6 +62,13 @@ struct VolumeRestore: Sendable {
                 remedy: "choose another backup, or restore with --volumes-only")
         }
         for mount in mounts where !names.values.contains(mount.volume) {
+            // A volume that has moved to another path would keep its newer data beside the restored ones.
+            if let index = volumes.indices.first(where: { names[$0] == nil }) {
+                throw CoveyError(
+                    .conflict,
+                    "the backup has volume \(volumes[index].name) at \(volumes[index].path), but \(what) has "
+                        + "\(mount.volume) at \(mount.path)", remedy: "restore with --volumes-only")
+            }
             notes.append("volume \(mount.volume) stays as it is: the backup has none at \(mount.path)")
         }
     }

@@ -64,6 +64,11 @@ struct CopyCommand: Verb {
                 throw error
             }
             progress.end(succeeded: true)
+            if archive, progress.isPartial {
+                throw CoveyError(
+                    .failure, "the copy lacks what the notes name",
+                    remedy: "to accept that, omit --archive; to keep devices and attributes, copy to - for an archive")
+            }
             return 0
         }
     }

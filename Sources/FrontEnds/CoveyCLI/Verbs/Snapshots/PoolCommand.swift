@@ -125,7 +125,7 @@ private struct PoolRemoveCommand: ClientVerb {
             let pool = try await client.pools.get(name)
             try await client.pools.delete(name)
             for machine in try await client.machines.list() where machine.spec.pool == pool.metadata.id {
-                try await EffectWait(client: client).deleted(machine)
+                try await EffectWait(client: client, isRequired: true).deleted(machine)
             }
             try global.printed.mutated(pool, name: pool.metadata.name)
         }

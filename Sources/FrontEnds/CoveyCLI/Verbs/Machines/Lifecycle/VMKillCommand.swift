@@ -32,7 +32,7 @@ struct VMKillCommand: ClientVerb {
             let number = signal?.number == 9 ? nil : signal?.number
             let asked = try await client.machines.kill(name, signal: number, powerOff: powerOff)
             try await client.finishShowing(asked.operation, quiet: global.quiet)
-            let effects = EffectWait(client: client)
+            let effects = EffectWait(client: client, isRequired: true)
             if asked.operation != nil, asked.subject.spec.removeWhenStopped {
                 try await effects.runEnded(asked.subject)
             }

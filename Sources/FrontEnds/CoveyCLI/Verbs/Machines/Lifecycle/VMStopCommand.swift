@@ -24,7 +24,7 @@ struct VMStopCommand: ClientVerb {
         try await forEach(vms) { name in
             let asked = try await client.machines.stop(name, timeout: timeout?.duration, force: force)
             try await client.finishShowing(asked.operation, quiet: global.quiet)
-            let effects = EffectWait(client: client)
+            let effects = EffectWait(client: client, isRequired: true)
             if asked.operation != nil, asked.subject.spec.removeWhenStopped {
                 try await effects.runEnded(asked.subject)
             }

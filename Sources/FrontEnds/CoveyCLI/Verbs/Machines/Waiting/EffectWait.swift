@@ -3,10 +3,11 @@ internal import CoveyModel
 internal import CoveySystem
 
 /// Waits for the effects of a command that no operation covers, so that the next line of a script can rely on them.
-///
-/// The command itself has succeeded by then, so a deadline or a lost daemon is a warning and not an error.
 struct EffectWait: Sendable {
     let client: CoveyClient
+    /// Whether the effect is what the command was asked for. Otherwise its exit code is a guest's, and a deadline or
+    /// a lost daemon is a warning.
+    var isRequired: Bool = false
     private static let limit = Duration.seconds(60)
 
     /// Waits until the run that `machine` was in has ended, and with `--rm` until the VM is deleted.
@@ -34,7 +35,9 @@ struct EffectWait: Sendable {
             return try await client.machines.wait(
                 machine.metadata.id, within: WorkClock.stretched(EffectWait.limit), until: holds)
         } catch let error as CoveyError where error.code == .deadline || error.code == .unavailable {
-            Standard.error("warning: vm \(machine.metadata.name) may not be \(state) yet: \(error.message)\n")
+            let doubt = "vm \(machine.metadata.name) may not be \(state) yet"
+            if isRequired { throw error.with(context: doubt) }
+            Standard.error("warning: \(doubt): \(error.message)\n")
             return nil
         }
     }

@@ -8,7 +8,7 @@ struct LiveWait: Sendable {
     private static let limit = Duration.seconds(60)
 
     /// Says on standard error what waits for the next start though it was to come about at once.
-    /// Errors: ``ErrorCode/conflict`` for a volume that was to leave and stays.
+    /// Errors: ``ErrorCode/conflict`` for a volume that was to leave and stays; ``ErrorCode/deadline``.
     func wait(_ client: CoveyClient, _ machine: VirtualMachine, _ changes: [FieldChange]) async throws {
         let live = changes.filter { $0.applies == .now && $0.isNodes }
         guard machine.status.phase == .running, !live.isEmpty else { return }
@@ -26,13 +26,9 @@ struct LiveWait: Sendable {
         let late = Set(live.map(\.field)).intersection(seen?.awaitingRestart ?? [])
         let said = seen?.status.conditions.first { $0.type == .restartNeeded }?.message
         if let said, !late.isEmpty { Standard.error("covey: vm \(name): \(said)\n") }
-        if seen == nil {
-            Standard.error("covey: vm \(name): the node has not applied the change yet (see covey vm inspect)\n")
-        }
     }
 
-    /// The machine once its node has looked at the change, and none of the volumes is leaving any more; nil where that
-    /// takes too long, or the machine is gone.
+    /// The machine once its node has looked at the change, and none of the volumes is leaving any more; nil if it is gone.
     private func settled(
         _ client: CoveyClient, _ machine: VirtualMachine, _ volumes: Set<Substring>
     ) async throws -> VirtualMachine? {
@@ -42,6 +38,11 @@ struct LiveWait: Sendable {
                 let isLeaving = now.spec.volumes.contains { $0.leaving && volumes.contains($0.volume[...]) }
                 return (now.status.observedGeneration >= generation && !isLeaving) || now.status.phase != .running
             }
-        } catch let error as CoveyError where error.code == .deadline { return nil }
+        } catch let error as CoveyError where error.code == .deadline {
+            let name = machine.metadata.name
+            throw CoveyError(
+                .deadline, "vm \(name): the change is stored, but its node has not applied it yet",
+                remedy: "that continues by itself; check it with covey vm inspect \(name)", retryable: false)
+        }
     }
 }
