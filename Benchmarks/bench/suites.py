@@ -21,6 +21,7 @@ from .migration import migration, replication, update
 from .networks import network
 from .proxy import egress_proxy
 from .quicksand import quicksand
+from .removals import removals
 from .ssh import exec_ssh
 from .services import failover_start, host_loss, service_steps
 from .stacks import sleepers, stack_fork, wake
@@ -146,6 +147,7 @@ SUITES = {
     "wake": (wake, False, False),
     "sleepers": (sleepers, False, False),
     "snapshot-pause": (snapshot_pause, True, False),
+    "removals": (removals, True, False),
     "backups": (backups, True, False),
     "stopped-vms": (stopped_vms, False, False),
     "interfaces": (interfaces, False, True),
