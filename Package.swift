@@ -305,7 +305,7 @@ let suites: [Target] = [
         "CoveyHistoryTests",
         [
             "CoveyCluster", "CoveyGateway", "CoveyHistories", "CoveyArtifacts", "CoveyCLI", "CoveyControl",
-            "CoveyDaemon", "CoveyGuardProtocol",
+            "CoveyDaemon", "CoveyDocker", "CoveyGuardProtocol",
             "CoveyModel", "CoveyNode", "CoveyPKI", "CoveyRegistry", "CoveyRootDisks", "CoveyServer", "CoveyStorage",
             "CoveyRepositories", "CoveyStacks", "CoveySystem", "CoveyTesting", "CoveyVMM", "CCovey", logging,
             subprocess,

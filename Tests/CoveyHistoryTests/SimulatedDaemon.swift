@@ -2,6 +2,7 @@ import CoveyArtifacts
 import CoveyCluster
 import CoveyControl
 import CoveyDaemon
+import CoveyDocker
 import CoveyGateway
 import CoveyModel
 import CoveyNetwork
@@ -40,7 +41,7 @@ struct SimulatedDaemon: Sendable {
     }
 
     static let trashTime = Duration.seconds(300)
-    private static let reactor = Result { try Reactor() }
+    static let reactor = Result { try Reactor() }
     private static let timeout = 11
 
     let node: SimulatedNode
@@ -87,6 +88,14 @@ struct SimulatedDaemon: Sendable {
             group.addTask { try await agent.run() }
             group.addTask { try await controllers.run() }
             group.addTask { try await server.run() }
+            if node.servesDocker.load(ordering: .sequentiallyConsistent) {
+                let settings = DockerSettings(socket: node.dockerSocket, group: nil, memory: .mebibytes(128))
+                group.addTask {
+                    try await server.withInProcessAPI {
+                        await DockerServer(api: $0, settings: settings, node: node.name).run {}
+                    }
+                }
+            }
             if let heartbeat {
                 group.addTask { try await server.serveTCP(node: (shelf, agent.receiver)) }
                 group.addTask {

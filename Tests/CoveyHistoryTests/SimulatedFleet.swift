@@ -184,6 +184,25 @@ final class SimulatedFleet: Fleet {
         return reply
     }
 
+    /// Calls the Docker API of a host. Returns the response's body.
+    @discardableResult
+    func docker(_ method: String, _ path: String, _ body: String? = nil, on host: String) async throws -> String {
+        let node = try node(host)
+        if !node.servesDocker.exchange(true, ordering: .sequentiallyConsistent) {
+            try await apply(.stopDaemon, to: host)
+            try await apply(.start, to: host)
+            try await pass(.seconds(4))
+        }
+        let client = UnixHTTPClient(socket: node.dockerSocket, reactor: try SimulatedDaemon.reactor.get())
+        let reply = try await drive(for: .seconds(60)) {
+            try? await client.send(method, path, body: body.map { Array($0.utf8) }, within: .seconds(120))
+        }
+        let (status, bytes) = try #require(reply ?? nil, "\(method) \(path) has no response")
+        let text = String(decoding: bytes, as: UTF8.self)
+        try #require(status < 300, "\(method) \(path): \(text)")
+        return text
+    }
+
     func createSecret(_ name: String, hosts: [HostPattern] = []) async throws {
         let keys = NodeKeyRing(directory: "\(directory)/secret-keys", peers: nil)
         _ = try await SecretVault(try await etcd.open(etcd.store), keys: keys).create(

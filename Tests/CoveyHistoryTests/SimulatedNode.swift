@@ -39,6 +39,8 @@ final class SimulatedNode: Sendable {
     let networks = SimulatedNetworks()
     let instance = InstanceID(random: 1)
     let isSlow = Atomic(false)
+    /// Whether its next daemon serves Docker's API.
+    let servesDocker = Atomic(false)
     private let state = Mutex(State())
 
     init(
@@ -62,6 +64,8 @@ final class SimulatedNode: Sendable {
             socket: "\(root)/covey.sock", state: "\(root)/state", images: "\(root)/images", kernels: "\(root)/kernels",
             volumes: "\(root)/volumes", machines: "\(root)/vms", run: "\(root)/run", guardProgram: "", guestProgram: "")
     }
+
+    var dockerSocket: String { "\(root)/docker.sock" }
 
     /// `COVEY_HISTORY_LOG=1` shows the daemons' logs.
     var logger: Logger {

@@ -97,7 +97,7 @@ LONG_SHARDS = {
     "stack-loss": r"\.LongStackBackupTests/stack",
     "stress-recovery": r"MachineTests\.(BusyHost|FaultPoint|Kill)Tests/|BootTests/busyHost",
     "tasks": r"\.BatchTests/life",
-    "trash": r"\.LongStackForkTests/undo",
+    "trash": r"\.LongStackForkTests/undo|\.HistoryTests/removedContainers",
     "upgrade": r"\.Long(Cluster|Proxy)?UpgradeTests/",
     "wireguard": r"\.LongServiceTests/wireGuard",
 }

@@ -1,0 +1,28 @@
+import CoveyHistories
+import CoveyModel
+import Glibc
+import Testing
+
+extension HistoryTests {
+    @Test("containers with --rm and their anonymous volumes leave nothing in the trash, unlike a named volume")
+    func removedContainers() async throws {
+        let count = getenv("COVEY_SOAK") == nil ? 4 : 10000
+        try await Scenario.with(networks: true) { scenario in
+            let fleet = try scenario.simulated
+            try await fleet.docker("POST", "/volumes/create", #"{"Name": "named"}"#, on: "a")
+            for number in 0..<count {
+                let mounts = ["", #""/anonymous""#, #""named:/data""#, ""][number % 4]
+                let container = """
+                    {"Image": "img", "Cmd": ["exit", "0"], "HostConfig": {"AutoRemove": true, "Binds": [\(mounts)]}}
+                    """
+                try await fleet.docker("POST", "/containers/create?name=job", container, on: "a")
+                try await fleet.docker("POST", "/containers/job/start", on: "a")
+                try await scenario.until("container \(number) is gone") { $0.machines.isEmpty }
+            }
+            try await scenario.until("its anonymous volume is gone") { $0.volumes.map(\.metadata.name) == ["named"] }
+            #expect(try await scenario.trash().isEmpty)
+            try await fleet.docker("DELETE", "/volumes/named", on: "a")
+            #expect(try await scenario.trash().map(\.resource) == ["volume named"])
+        }
+    }
+}
