@@ -1,5 +1,6 @@
 import CoveyHistories
 import CoveyModel
+import CoveySystem
 import Testing
 
 private let shop = """
@@ -177,7 +178,68 @@ extension HistoryTests {
             #expect(try await scenario.trashed == ["volume data"])
             #expect(try await scenario.notes("node drain c").contains("volume data stays in the trash"))
             #expect(try await scenario.covey("node rm c", exits: 4).contains("volume data in its trash"))
+            let leaving = try await scenario.simulated.complete(["cluster", "leave"], on: "c")
+            #expect(leaving.code == 4 && leaving.error.contains("volume data in its trash"))
             #expect(try await scenario.notes("node rm --force c").contains("volume data"))
+        }
+    }
+
+    @Test("a removed image stays on disk for the root disks in the trash, and goes with the last of them")
+    func imageOfTrash() async throws {
+        try await Scenario.with { scenario in
+            let id = try #require(try await scenario.records.images.first).metadata.id
+            let files = "\(scenario.fleet.directory)/a/images/\(id)"
+            for name in ["db", "junk"] {
+                try await scenario.covey("vm create --name \(name) \(Scenario.size) --node a img")
+                try await scenario.write("root", to: scenario.machine(name), root: true)
+                try await scenario.covey("vm set \(name) --ttl 1s")
+            }
+            try await scenario.until("both have expired") { $0.machines.isEmpty }
+            try await scenario.covey("image rm img")
+            try await scenario.powerOff("a")
+            try await scenario.powerOn("a")
+            #expect(try await scenario.trashed == ["vm db", "vm junk"])
+            try await scenario.covey("trash restore db")
+            try await scenario.covey("vm start db")
+            #expect(try await scenario.read(scenario.machine("db"), root: true) == "root")
+            try await scenario.covey("vm rm -f db")
+            try await scenario.covey("image prune -f")
+            #expect(try await scenario.records.images.isEmpty && fileExists(files))
+            try await scenario.covey("trash purge --superseded")
+            #expect(!fileExists(files))
+        }
+    }
+
+    @Test("the volumes of a stack return from the trash together, or not at all")
+    func stackReturnsWhole() async throws {
+        try await Scenario.with { scenario in
+            try await scenario.apply(shop)
+            try await scenario.write("rows", to: scenario.machine("db"))
+            try await scenario.covey("stack rm shop --volumes")
+            try await scenario.covey("quota set default --volumes 1")
+            #expect(try await scenario.covey("trash restore --stack shop", exits: 7).contains("quota"))
+            #expect(try await scenario.records.volumes.isEmpty)
+            #expect(try await scenario.trashed == ["volume data", "volume up"])
+            try await scenario.covey("quota set default --volumes 2")
+            #expect(try await scenario.covey("trash restore --stack shop") == "data\nup\n")
+            #expect(try await scenario.read(volume: "data") == "rows")
+        }
+    }
+
+    @Test("node rm names the trash of a node that is off")
+    func trashOfSilentNode() async throws {
+        try await Scenario.with { scenario in
+            for line in [
+                "volume create data --size 16M --node c", "volume create junk --size 16M --node c",
+                "volume rm data junk",
+            ] { try await scenario.covey(line) }
+            let junk = try #require(try await scenario.trash().first { $0.resource == "volume junk" })
+            try await scenario.covey("trash purge \(junk.id)")
+            try await scenario.fleet.pass(.seconds(2))
+            try await scenario.powerOff("c")
+            try await scenario.fleet.pass(.seconds(30))
+            #expect(try await scenario.covey("node rm c", exits: 4).contains("has volume data in its trash"))
+            #expect(try await scenario.notes("node rm --force c").contains("volume data, which was in its trash"))
         }
     }
 }

@@ -116,7 +116,7 @@ struct TrashCheck {
     ///
     /// - Parameters:
     ///   - listed: What `trash ls` says, if anything that is owed has not been seen there yet.
-    ///   - evictions: The messages of the eviction events.
+    ///   - evictions: The eviction events. Only a root disk may go without having had an entry.
     mutating func check(
         on hosts: Set<String>, _ files: HostFiles, listed: [Leak], evictions: [String], at now: Timestamp,
         keptFor time: Duration
@@ -124,7 +124,7 @@ struct TrashCheck {
         // A check that waits for an entry must not outwait it.
         owed.removeAll { subject in
             (subject.missedAt ?? now) >= subject.seenAt.advanced(by: time)
-                || evictions.contains { $0.contains(subject.id) }
+                || evictions.contains { $0.contains(subject.id) && (subject.kind == "vm" || $0.contains("trash:")) }
         }
         var first: Violation?
         for (index, subject) in owed.enumerated() {

@@ -174,6 +174,7 @@ package final class NodeAgent: Sendable {
                 group.addTask { try await health.run() }
                 group.addTask { try await self.incoming.run() }
                 group.addTask { try await self.watchNodes() }
+                group.addTask { try await self.quarantine.report() }
             }
             var hasSwept = false
             try await node.follow(repositories.machines.watch(node: node.id)) { change in
@@ -347,6 +348,8 @@ package final class NodeAgent: Sendable {
                     vm.post(Reconcile())
                 }
                 volumeReplicator?.recheck()
+                // A failover quarantines data.
+                node.gate.trash.changes.continuation.yield()
                 try await repositories.nodes.waitForChange(
                     after: revision, until: clock.elapsed() + .seconds(300), clock: clock)
             }

@@ -16,7 +16,8 @@ package struct NodeStorage: Sendable {
 
     /// The disk usage, and what removing the images `without` would free.
     package func usage(without: Set<ImageID>) async throws -> NodeUsage {
-        let kept = try await images.usage(without: without, awaited: try await imagesAreAwaited())
+        let trashed = without.isEmpty ? [] : without.intersection(try await quarantine.inventory.imagesOfTrash())
+        let kept = try await images.usage(without: without.subtracting(trashed), awaited: try await imagesAreAwaited())
         let machines = try await repositories.machines.list()
         // What cannot be read may use anything.
         let isKnown = machines.setAside.isEmpty
@@ -25,7 +26,8 @@ package struct NodeStorage: Sendable {
             try await volumeUsage(machines.items, isKnown), try await machineUsage(machines.items),
             try await trashUsage(),
         ]
-        return NodeUsage(figures: figures, items: kept.items)
+        let later = trashed.sorted().map { PrunedItem(kind: .image, name: "\($0)", freed: ByteCount(0)) }
+        return NodeUsage(figures: figures, items: kept.items + later)
     }
 
     /// Removes blobs that no image and no pull needs. What is half here of an image that is still to come is gone on

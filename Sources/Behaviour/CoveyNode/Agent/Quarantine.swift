@@ -52,6 +52,21 @@ struct Quarantine: Sendable {
         return try await quarantined + superseded.list()
     }
 
+    /// Keeps the store's list of ``trash()`` current, for the removal of this node while it is silent.
+    func report() async throws {
+        for await _ in node.gate.trash.changes.stream {
+            do {
+                try await node.overOutages {
+                    try await repositories.inventories.publish(trash: try await trash(), of: node.id)
+                }
+            } catch {
+                try Task.checkCancellation()
+                node.logger.warning("cannot report the trash", metadata: ["error": "\(error)"])
+            }
+            try await node.clock.sleep(.milliseconds(500))
+        }
+    }
+
     private func quarantinedData() async throws -> [Leak] {
         let data = try await inventory.quarantined()
         return try await node.pool.run { try data.map { try Leak($0) } }
@@ -108,6 +123,7 @@ struct Quarantine: Sendable {
     /// is kept because it cannot be read.
     func purge(_ id: String) async throws {
         if id.hasPrefix(TrashEntry.idPrefix) { return try await superseded.purge(id) }
+        defer { node.gate.trash.changes.continuation.yield() }
         try await turns.run(0) {
             guard let data = try await data(id) else { return try await purgeLeftover(id) }
             try await purge(data.entry)
@@ -118,6 +134,7 @@ struct Quarantine: Sendable {
     func recover(_ id: String, as name: String?, in tenant: Tenant?) async throws -> ResourceReference {
         try await repositories.restores.requireFinished()
         if id.hasPrefix(TrashEntry.idPrefix) { return try await superseded.restore(id, as: name, in: tenant) }
+        defer { node.gate.trash.changes.continuation.yield() }
         return try await turns.run(0) {
             guard let data = try await data(id) else {
                 throw CoveyError.notFound("quarantined data", id, remedy: "list it: covey trash ls")

@@ -60,7 +60,7 @@ struct DataRecovery: Sendable {
             throw CoveyError(.conflict, "\(source) has no root disk", remedy: "purge it")
         }
         if data.entry.suffix.isEmpty { try await requireUnused(by: old) }
-        try await requireImage(spec.imageID)
+        try await requireImage(spec.imageID, for: metadata.tenant)
         (spec.source, spec.volumes, spec.placement, spec.startAtBoot) = (nil, [], nil, false)
         spec.service = nil
         spec.nextKernel = nil
@@ -130,7 +130,7 @@ struct DataRecovery: Sendable {
                 .conflict, "it is a copy of snapshot \(other.metadata.name), which exists", remedy: "purge it")
         }
         try Names.check(metadata.name, kind: "snapshot")
-        try await requireImage(snapshot.spec.content.imageID)
+        try await requireImage(snapshot.spec.content.imageID, for: metadata.tenant)
         snapshot.metadata = metadata
         snapshot.status.node = node.id
         snapshot.spec.deleting = false
@@ -162,11 +162,20 @@ struct DataRecovery: Sendable {
         try await repositories.inventories.add(Kernel(metadata: metadata, spec: spec, status: status))
     }
 
-    private func requireImage(_ id: ImageID?) async throws {
+    /// A removed image whose files have stayed for the trash returns untagged, since its name may be another's now.
+    private func requireImage(_ id: ImageID?, for tenant: String) async throws {
         guard let id, try await ifFound({ try await repositories.images.get(id) }) == nil else { return }
-        throw CoveyError(
-            .conflict, "the image below its disk has no record",
-            remedy: "recover that first: covey trash restore image:\(id)")
+        guard try await !inventory.state().retained.contains("\(id)"), try await inventory.imagesOfTrash().contains(id),
+            try await inventory.images.imagePaths()[id] != nil
+        else {
+            throw CoveyError(
+                .conflict, "the image below its disk has no record",
+                remedy: "recover that first: covey trash restore image:\(id)")
+        }
+        let note = try await node.pool.run { node.notes.read(.image, "\(id)") }
+        let name = ImageName.untagged("\(id)")
+        try await recoverImage(
+            note, Metadata(id: id, name: name, tenant: tenant, labels: [:], createdAt: node.clock.now()))
     }
 
     private func requireUnused(by id: MachineID) async throws {

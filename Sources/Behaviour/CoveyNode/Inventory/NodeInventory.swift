@@ -114,13 +114,27 @@ final class NodeInventory: Sendable {
         try await quarantined([.vm, .snapshot]).filter { $0.note.backing?.description == id }
     }
 
-    /// Removes the files of a deleted image, unless they are quarantined or quarantined data needs them.
+    /// The images whose files stay for the disks in the trash, also without a record.
+    func imagesOfTrash() async throws -> Set<ImageID> {
+        Set(try await node.trashEntries().compactMap { $0.record?.redundant == false ? $0.record?.note.backing : nil })
+    }
+
+    /// Removes the files of a deleted image if an entry that has left the trash was the last to need them.
+    func release(imageOf entry: TrashEntry) async throws {
+        // In this order, since a restore creates the record before its entry goes.
+        guard let id = entry.record?.note.backing, try await !imagesOfTrash().contains(id),
+            try await ifFound({ try await repositories.images.get(id) }) == nil
+        else { return }
+        try await remove(id)
+    }
+
+    /// Removes the files of a deleted image, unless they are quarantined, or quarantined data or the trash needs them.
     func remove(_ id: ImageID) async throws {
         guard try await dependents(ofImage: "\(id)").isEmpty else {
             return try await change { $0.retained.insert("\(id)") }
         }
-        guard try await !state().retained.contains("\(id)") else { return }
-        // Superseded disks are of no use without it.
+        guard try await !state().retained.contains("\(id)"), try await !imagesOfTrash().contains(id) else { return }
+        // Copies that a migration has left behind are of no use without it.
         let entries = try await node.trashEntries().filter { $0.record?.note.backing == id }
         for entry in entries { try await node.gate.evict(entry, because: "the image below it was removed") }
         if !entries.isEmpty { try await layers.collect() }
@@ -142,7 +156,8 @@ final class NodeInventory: Sendable {
         try await change { $0.retained.formUnion(orphans.map(\.description)) }
         let retained = try await state().retained
         if recorded.setAside.isEmpty {
-            let kept = Set(recorded.items.map(\.metadata.id) + retained.compactMap { ImageID($0) })
+            let kept = try await imagesOfTrash().union(
+                recorded.items.map(\.metadata.id) + retained.compactMap { ImageID($0) })
             try await node.gate.discard(.images(except: kept), because: .unused)
         }
         let known = try await repositories.kernels.list()

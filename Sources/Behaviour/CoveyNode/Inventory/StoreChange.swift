@@ -137,7 +137,8 @@ struct StoreChange {
     private func retainForgottenArtifacts() async throws {
         let images = try await repositories.images.list().items.map { "\($0.metadata.id)" }
         let kernels = try await repositories.kernels.list().items.map { "\($0.metadata.id)" }
-        let known = try await inventory.state().retained.union(images + kernels)
+        let trashed = try await inventory.imagesOfTrash().map(\.description)
+        let known = try await inventory.state().retained.union(images + kernels + trashed)
         let entries = try await inventory.entries(.image) + inventory.entries(.kernel)
         for entry in entries where !known.contains(entry.id) {
             guard try await inventory.place(of: entry) == .unknown, try await isOwn(entry) else { continue }

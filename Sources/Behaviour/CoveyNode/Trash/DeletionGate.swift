@@ -143,7 +143,9 @@ struct DeletionGate: Sendable {
         case .images(let kept): _ = try await removers.images.sweep(keeping: kept)
         case .kernels(let kept): _ = try await removers.kernels.sweep(keeping: kept)
         case .copy(let copy, _): try await pool.run { try copy.remove(Pass()) }
-        case .directory(let path): try await pool.run { try removeTree(path) }
+        case .directory(let path):
+            try await pool.run { try removeTree(path) }
+            trash.changes.continuation.yield()
         }
     }
 }

@@ -12,6 +12,8 @@ final class Trash: Sendable {
 
     /// Yields after each new entry.
     let additions = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+    /// Yields when an entry or quarantined data may have come or gone.
+    let changes = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
     let policy: TrashPolicy
     private let layout: NodeLayout
     private let volumes: any VolumeLibrary
@@ -158,6 +160,7 @@ final class Trash: Sendable {
             return false
         }
         additions.continuation.yield()
+        changes.continuation.yield()
         return true
     }
 }

@@ -59,8 +59,12 @@ final class TrashController: Sendable {
 
     /// Errors: ``ErrorCode/notFound``.
     func purge(_ id: String) async throws {
-        try await with(id) { try await node.gate.discard(.directory($0.path), because: .requested) }
+        let entry = try await with(id) { entry in
+            try await node.gate.discard(.directory(entry.path), because: .requested)
+            return entry
+        }
         try await recovery.layers.collect()
+        try await recovery.inventory.release(imageOf: entry)
     }
 
     /// See ``NodeAgent/recover(_:as:in:)``.
@@ -101,6 +105,7 @@ final class TrashController: Sendable {
             }
         }
         if !due.isEmpty { try await recovery.layers.collect() }
+        for (entry, _) in due { try await recovery.inventory.release(imageOf: entry) }
         return hasMore || isBusy
     }
 

@@ -37,10 +37,33 @@ package struct Inventories: Sendable {
 
     /// Stores which images and kernels a node has; idempotent.
     package func publish(artifacts ids: Set<String>, of node: NodeID) async throws {
-        let value = Array(ids.sorted().joined(separator: "\n").utf8)
-        guard try await core.store.get(KeySpace.artifacts(node))?.value ?? [] != value else { return }
-        let write = Transaction(
-            compares: [.exists(KeySpace.node(node))], success: [.put(KeySpace.artifacts(node), value)])
+        try await publish(Array(ids.sorted().joined(separator: "\n").utf8), at: KeySpace.artifacts(node), of: node)
+    }
+
+    /// Stores which entries of a node's trash have no other copy, or the 100 of them that stay longest; idempotent.
+    package func publish(trash entries: [Leak], of node: NodeID) async throws {
+        let kept = entries.filter { !$0.redundant }.map { Trashed(name: $0.resource ?? $0.id, expiresAt: $0.expiresAt) }
+            .sorted { ($0.expiresAt?.milliseconds ?? .max, $1.name) > ($1.expiresAt?.milliseconds ?? .max, $0.name) }
+        let value = kept.isEmpty ? [] : try RecordCoding.encode(Array(kept.prefix(100)))
+        try await publish(value, at: KeySpace.trash(node), of: node)
+    }
+
+    /// What a node last reported of its trash, such as `volume data`, without what has expired since.
+    package func trash(of node: NodeID) async throws -> [String] {
+        guard let value = try await core.store.get(KeySpace.trash(node))?.value, !value.isEmpty else { return [] }
+        let now = core.now()
+        return try RecordCoding.decode([Trashed].self, value).filter { $0.expiresAt.map { now < $0 } ?? true }
+            .map(\.name)
+    }
+
+    private struct Trashed: Codable {
+        let name: String
+        let expiresAt: Timestamp?
+    }
+
+    private func publish(_ value: [UInt8], at key: StoreKey, of node: NodeID) async throws {
+        guard try await core.store.get(key)?.value ?? [] != value else { return }
+        let write = Transaction(compares: [.exists(KeySpace.node(node))], success: [.put(key, value)])
         _ = try await core.settle("storing the inventory of node \(node)") { try await core.store.transact(write) }
     }
 

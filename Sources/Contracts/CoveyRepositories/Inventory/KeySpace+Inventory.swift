@@ -3,6 +3,8 @@ internal import CoveyModel
 extension KeySpace {
     /// The ids of a node's images and kernels, one per line.
     static func artifacts(_ node: NodeID) -> StoreKey { "node/\(node)/artifacts" }
+    /// What a node's trash alone holds.
+    static func trash(_ node: NodeID) -> StoreKey { "node/\(node)/trash" }
 
     /// The incarnation of a restored cluster, until its records have been corrected.
     static let restored: StoreKey = "meta/restored"

@@ -74,7 +74,10 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol, APIService {
         let host = try host()
         guard host.status.state != .changing else { return .init() }
         _ = try identity()
-        if let node = try await ifFound({ try await nodes.get(context.settings.node) }) { try await remove(node) }
+        if let node = try await ifFound({ try await nodes.get(context.settings.node) }) {
+            _ = try await trashLosses(of: node, unless: "covey trash purge deletes the rest")
+            try await remove(node)
+        }
         try await host.reset()
         return .init()
     }
@@ -86,27 +89,30 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol, APIService {
         guard node.metadata.id != context.settings.node else {
             throw CoveyError(.conflict, "node \(node.metadata.name) is this host", remedy: "use covey cluster leave")
         }
-        let trash = try await trashLosses(of: node, isAccepted: request.force)
+        let trash = try await trashLosses(of: node, unless: request.force ? nil : "--force gives up the rest")
         // A running node whose trash is all that it has is not lost.
-        let lost = try await remove(node, isLost: request.force && trash.isEmpty)
-        return .with { $0.lost = lost + trash.map { "\($0), which was in its trash" } }
+        let lost = try await remove(node, isLost: request.force && (trash.isSilent || trash.losses.isEmpty))
+        return .with { $0.lost = lost + trash.losses.map { "\($0), which was in its trash" } }
     }
 
-    /// What the trash of a running node holds that has no other copy.
-    /// Errors: ``ErrorCode/conflict`` unless its loss is accepted, and if the node has other data too.
-    private func trashLosses(of node: Node, isAccepted: Bool) async throws -> [String] {
-        let name = node.metadata.name
-        let losses = try await TrashSurvey(of: "\(node.metadata.id)", in: nil, context).losses
-        guard !losses.isEmpty else { return [] }
-        try await NodeRemoval(node, from: context.repositories).check(isSilent: false)
-        guard isAccepted else {
-            throw CoveyError(
-                .conflict, "node \(name) still has \(losses.abridged) in its trash",
-                remedy:
-                    "restore what you need (covey trash ls --node \(name)) and drain it again; --force gives up the rest",
-                resource: ResourceReference("node", name), retryable: false)
-        }
-        return losses
+    /// What the trash of a node holds that has no other copy. A node that does not answer has reported it before.
+    ///
+    /// - Parameter consent: How to accept the loss; nil if it is accepted.
+    /// - Throws: ``ErrorCode/conflict`` unless the loss is accepted, and if a running node has other data too.
+    private func trashLosses(of node: Node, unless consent: String?) async throws -> (losses: [String], isSilent: Bool)
+    {
+        let (id, name) = (node.metadata.id, node.metadata.name)
+        let survey = try await TrashSurvey(of: "\(id)", in: nil, context)
+        let isSilent = !survey.errors.isEmpty
+        let losses = isSilent ? try await context.repositories.inventories.trash(of: id) : survey.losses
+        if losses.isEmpty || isSilent && consent == nil { return (losses, isSilent) }
+        try await NodeRemoval(node, from: context.repositories).check(isSilent: isSilent)
+        guard let consent else { return (losses, isSilent) }
+        throw CoveyError(
+            .conflict, "node \(name) still has \(losses.abridged) in its trash",
+            remedy: "\(isSilent ? "start it, " : "")restore what you need (covey trash ls --node \(name)) "
+                + "and drain it again; \(consent)",
+            resource: ResourceReference("node", name), retryable: false)
     }
 
     func hold(request: Covey_V1_HoldClusterRequest, context call: ServerContext) async throws

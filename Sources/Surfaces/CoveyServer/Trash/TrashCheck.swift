@@ -6,6 +6,11 @@ internal import SwiftProtobuf
 
 /// Makes sure that the trash can keep what a command removes or overwrites, before that changes anything.
 struct TrashCheck: Sendable {
+    private enum Answer {
+        case keeps
+        case refuses(String)
+    }
+
     private let context: ServiceContext
     private var demands: [NodeID: (demand: TrashDemand, names: [String])] = [:]
 
@@ -29,15 +34,23 @@ struct TrashCheck: Sendable {
         add(snapshot.metadata, "snapshot", on: snapshot.status.node) { $0.snapshots.append(snapshot.metadata.id) }
     }
 
-    /// A node that cannot be asked decides when it carries the command out.
+    /// A node that cannot be asked may still refuse a volume or a snapshot later, but not a root disk.
     ///
     /// - Parameter alternative: What deletes the data all the same, such as `add --purge`.
-    /// - Throws: ``ErrorCode/exhausted``.
+    /// - Throws: ``ErrorCode/exhausted``, ``ErrorCode/unavailable``.
     func require(or alternative: String) async throws {
         let silent = try await context.silent(among: Array(demands.keys))
-        for (node, (demand, names)) in demands.sorted(by: { $0.key < $1.key }) where !silent.contains(node) {
-            guard let obstacle = try await obstacle(to: demand, on: node) else { continue }
-            throw CoveyError.trashCannotKeep(names.abridged, because: obstacle, or: alternative)
+        for (node, (demand, names)) in demands.sorted(by: { $0.key < $1.key }) {
+            switch silent.contains(node) ? nil : try await answer(to: demand, on: node) {
+            case .refuses(let obstacle):
+                throw CoveyError.trashCannotKeep(names.abridged, because: obstacle, or: alternative)
+            case nil where !demand.machines.isEmpty:
+                let name = try await context.repositories.nodes.name(of: node)
+                throw CoveyError(
+                    .unavailable, "node \(name) does not say whether its trash can keep \(names.abridged)",
+                    remedy: "bring that node back, or to risk the data, \(alternative)", retryable: false)
+            case .keeps, nil: continue
+            }
         }
     }
 
@@ -52,18 +65,22 @@ struct TrashCheck: Sendable {
         demands[node] = entry
     }
 
-    private func obstacle(to demand: TrashDemand, on node: NodeID) async throws -> String? {
+    private func answer(to demand: TrashDemand, on node: NodeID) async throws -> Answer? {
         do {
-            return try await context.bounded("examining the trash") { try await $0.trashObstacle(on: node, to: demand) }
+            let obstacle = try await context.bounded("examining the trash") {
+                try await $0.trashObstacle(on: node, to: demand)
+            }
+            return obstacle.map(Answer.refuses) ?? .keeps
         } catch is OnOtherNode {
-            guard let peers = context.peers else { return nil }
+            // Daemons that only share a store cannot call each other.
+            guard let peers = context.peers else { return .keeps }
             do {
                 let response = try await peers.call(node) {
                     try await Covey_Peer_Peers.Client(wrapping: $0).checkTrash(.init(demand), options: PeerPool.options)
                 }
-                return response.hasObstacle ? response.obstacle : nil
+                return response.hasObstacle ? .refuses(response.obstacle) : .keeps
             } catch let error as CoveyError where error.code == .unsupported {
-                return "node \(try await context.repositories.nodes.name(of: node)) is not upgraded"
+                return .refuses("node \(try await context.repositories.nodes.name(of: node)) is not upgraded")
             } catch let error as CoveyError where error.code == .unavailable {
                 return nil
             }

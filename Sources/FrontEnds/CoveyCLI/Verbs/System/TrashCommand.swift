@@ -85,17 +85,45 @@ private struct TrashRestoreCommand: ClientVerb {
     }
 
     func perform(with client: CoveyClient) async throws {
-        if let id { return try await restore(id, on: scope.node, client) }
+        if let id { return try show(await restore(id, on: scope.node, client)) }
+        var done: [Restored] = []
         for entry in try await volumes(of: stack ?? "", client) {
-            try await restore(entry.id, on: entry.node ?? "", client)
+            do { done.append(try await restore(entry.id, on: entry.node ?? "", client)) } catch let error as CoveyError
+            {
+                for restored in done { try await undo(restored, client) }
+                throw error
+            }
         }
+        try done.forEach(show)
     }
 
-    private func restore(_ id: String, on node: String, _ client: CoveyClient) async throws {
-        let (restored, notes) = try await client.trash.restore(
+    private typealias Restored = (resource: ResourceReference, notes: [String])
+
+    private func restore(_ id: String, on node: String, _ client: CoveyClient) async throws -> Restored {
+        let (resource, notes) = try await client.trash.restore(
             id, as: newName, in: into, on: node, replacing: replace ? Disposal(purge: false, discard: discard) : nil)
-        global.show(notes: notes)
-        try global.printed.mutated(restored, name: restored.name)
+        return (resource, notes)
+    }
+
+    private func show(_ restored: Restored) throws {
+        global.show(notes: restored.notes)
+        try global.printed.mutated(restored.resource, name: restored.resource.name)
+    }
+
+    /// Returns a volume to the trash, since a stack comes back wholly or not at all. One that cannot is printed.
+    private func undo(_ restored: Restored, _ client: CoveyClient) async throws {
+        // Another tenant's volume is out of this client's reach, and a discarded one cannot take its place again.
+        guard into == nil, !discard else { return try show(restored) }
+        let name = restored.resource.name
+        do {
+            if restored.notes.isEmpty {
+                try await client.operations.complete(client.volumes.delete(name))
+            } else {
+                _ = try await client.trash.restore(name, as: nil, in: nil, on: "", replacing: .keep)
+            }
+        } catch let error as CoveyError {
+            Standard.error(ErrorText.lines(error.with(context: "volume \(name) stays restored")))
+        }
     }
 
     /// Refuses before the first restore if a name is taken.
