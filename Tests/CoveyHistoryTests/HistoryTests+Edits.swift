@@ -273,6 +273,39 @@ extension HistoryTests {
         }
     }
 
+    @Test("an unchanged file keeps a VM that was restored from its backup")
+    func restoredMember() async throws {
+        try await Scenario.with(networks: true) { scenario in
+            try writeFileAtomically("\(scenario.fleet.directory)/cert", Array("old".utf8))
+            let file: String = Self.site("files: [cert:/etc/cert], ttl: 9h")
+            try await scenario.apply(file)
+            let backup = try await scenario.covey("backup create shop-web").split(separator: "\n")[0]
+            try await scenario.covey("vm rm -f shop-web")
+            try await scenario.covey("backup restore \(backup)")
+            let restored: VirtualMachine = try await scenario.machine("shop-web")
+            #expect(restored.status.hasFiles == true && restored.spec.files.count == 1)
+            try await scenario.apply(file)
+            #expect(try await scenario.machine("shop-web").metadata.id == restored.metadata.id)
+        }
+    }
+
+    @Test("a dry run refuses a VM's growth beyond the quota, whatever an earlier step changes")
+    func growth() async throws {
+        func file(_ first: String, _ second: String) -> String {
+            "stack: shop\nmachines:\n  one: { image: img, disk: 32M, noStart: true, \(first) }\n"
+                + "  two: { image: img, disk: 32M, noStart: true, \(second) }\n"
+        }
+        try await Scenario.with(networks: true) { scenario in
+            try await scenario.covey("quota set default --cpus 2")
+            try await scenario.apply(file("memory: 160M", "memory: 128M"))
+            for first in ["memory: 192M", "memory: 128M"] {
+                let refusal: String = try await scenario.apply(
+                    file(first, "memory: 128M, cpus: 2"), "--dry-run", exits: 7)
+                #expect(refusal.contains("cpus quota"))
+            }
+        }
+    }
+
     @Test("a dry run refuses what the real run does, and that refuses before it changes anything")
     func refusals() async throws {
         func file(_ keys: String, _ more: String = "") -> String {

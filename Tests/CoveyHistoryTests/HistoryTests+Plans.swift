@@ -264,7 +264,10 @@ extension HistoryTests {
                 try await scenario.apply(file(2, declaresVolume: false), exits: 3).contains("volume uploads is gone"))
             #expect(
                 try await scenario.apply(file(1, declaresVolume: true), exits: 3).contains("volume uploads is gone"))
-            #expect(try await scenario.apply(file(1, declaresVolume: false), exits: 1).contains("makes no progress"))
+            for options in ["", "--dry-run"] {
+                let refusal: String = try await scenario.apply(file(1, declaresVolume: false), options, exits: 1)
+                #expect(refusal.contains("makes no progress"))
+            }
             #expect(try await scenario.covey("backup create --stack shop", exits: 3).contains("volume uploads is gone"))
             #expect(
                 try await scenario.covey("backup restore \(backup) --as back", exits: 4).contains("--service files"))

@@ -59,6 +59,32 @@ import Testing
         }
     }
 
+    @Test("a replacement with another image gets that image's kernel")
+    func kernelOfImage() async throws {
+        try await TestServer.with { test in
+            try await test.addKernel()
+            try await test.addImage()
+            let own: Kernel = try await test.addKernel("own", isDefault: false)
+            var spec: ImageSpec = ImageSpec(source: .debian(suite: "sid"))
+            spec.kernel = "own"
+            let image = try await test.repositories.images.create(
+                .standard, name: "other", spec: spec, node: test.node, requestID: "other"
+            ).image
+            _ = try await test.repositories.images.updateStatus(image.metadata.id) { $0.state = .ready }
+            try await test.call { client in
+                var request: MachineRequest = MachineRequest(image: "debian")
+                request.name = "web"
+                request.noStart = true
+                _ = try await client.machines.create(request)
+                var patch: MachinePatch = MachinePatch()
+                patch.values["image"] = .text("other")
+                let planned = try await client.machines.replace(
+                    "web", patch, revision: nil, discards: true, dryRun: true)
+                #expect(planned.subject.spec.kernelID == own.metadata.id && planned.subject.spec.kernel == nil)
+            }
+        }
+    }
+
     @Test("the kernel that a catalog's image brings is none that a dry run misses, any other is")
     func catalogs() async throws {
         try await TestServer.with { test in

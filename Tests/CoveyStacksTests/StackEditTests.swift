@@ -28,6 +28,9 @@ struct StackEditTests {
             ("env: {A: a, B: b}", "env: {A: a, B: hand}", "", ["env B=hand"]),
             ("env: {A: a}", "env: {A: a, H: h}", "env: !reset", ["env none"]),
             ("ports: ['80']", "ports: ['30000:80', '9:9']", "", ["ports 9:9"]),
+            ("ports: ['80']", "ports: ['30000:80', '18080:80']", "", ["ports 18080:80"]),
+            ("ttl: 2h", "ttl: none", "ttl: 2h", []), ("ttl: 2h", "ttl: 5h", "ttl: 2h", []),
+            ("ttl: 2h", "ttl: 5h", "", ["ttl none"]), ("ttl: 2h", "ttl: 2h", "ttl: 3h", ["ttl 3h"]),
             ("ports: ['1:1']", "ports: ['1:1', '2:2']", "ports: ['2:3']", ["ports 2:3"]),
             ("volumes: ['a:/a']", "volumes: ['a:/a', 'h:/h']", "volumes: ['b:/a']", ["volumes b:/a, h:/h"]),
             ("networks: [front]", "networks: ['front:ip=10.0.0.2']", "", ["networks default"]),
@@ -89,6 +92,43 @@ struct StackEditTests {
         #expect(try StackPlan(stack("1"), there: there, applied: applied(stack("1"))).isDone)
         let plan = try StackPlan(stack("2"), there: there, applied: applied(stack("1")), .init(replaces: true))
         #expect(plan.steps.map(\.action) == [.change, .replace])
+        let unrecorded: StackPlan = try StackPlan(stack("2"), there: there, .init(replaces: true))
+        #expect(unrecorded.steps.map(\.action) == [.change, .replace])
+    }
+
+    @Test("a time to live changes in place, once, and also after an interrupted apply")
+    func timeToLive() throws {
+        let there: [StackResource] = try file("").resources
+        let new: Stack = try file("ttl: 2h")
+        var state: AppliedStack = try applied(file(""))
+        state.values = try StackPlan(new, there: there, applied: state).applied { _ in false }
+        let again: StackPlan = try StackPlan(new, there: there, applied: state)
+        #expect(again.steps.map(\.action) == [.change])
+        state.values = again.applied { _ in true }
+        #expect(try StackPlan(new, there: there, applied: state).isDone)
+    }
+
+    @Test("a file beside cloud-init's generated ones is a change when it is added or removed")
+    func seedFiles() throws {
+        let with: Stack = try file("files: ['/v:\(HostFile.seedDirectory)/vendor-data', '/a:/a']")
+        let without: Stack = try file("files: ['/a:/a']")
+        for (old, new) in [(with, without), (without, with)] {
+            let plan: StackPlan = try StackPlan(new, there: old.resources, applied: applied(old), .init(replaces: true))
+            #expect(plan.steps.map(\.action) == [.replace])
+        }
+    }
+
+    @Test("a fork resets the networks and cluster ports of its original's file")
+    func fork() throws {
+        var state: AppliedStack = try applied(file("networks: [front], clusterPorts: ['8443:443']"))
+        let names: StackNames = StackNames(of: "s", services: [], as: "pr")
+        state.values = state.values.renamed(names, isFork: true, keepsClusterPorts: true)
+        func copy(_ keys: String) throws -> Stack {
+            try StackFile.read("stack: pr\nmachines:\n  pr-web: {image: x, \(keys) }", path: "s")
+        }
+        let there: [StackResource] = try copy("networks: ['pr-front:alias=web'], clusterPorts: ['30000:443']").resources
+        let plan: StackPlan = try StackPlan(copy(""), there: there, applied: state)
+        #expect(changes(plan.steps.first).sorted() == ["clusterPorts none", "networks default"])
     }
 
     @Test("a port or a volume is given up before another VM takes it")

@@ -30,6 +30,8 @@ package struct StackResource: Hashable, Sendable {
     package var run = Run.down
     /// The keys whose values a running VM gets only at its next start.
     package var pendingKeys: [String] = []
+    /// Its ports in the order in which they were published.
+    package var portsByAge: [PublishedPort] = []
 
     /// What a restart means for a VM.
     package enum Run: Hashable, Sendable {

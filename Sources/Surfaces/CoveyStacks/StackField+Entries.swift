@@ -36,13 +36,15 @@ extension StackField {
     }
 
     /// The declared entries, and those present ones that the file has never had and that are not in their way.
-    func merging(_ declared: StackValue, with present: StackValue?, applied: [String]) -> StackValue {
+    func merging(_ declared: StackValue, with present: StackValue?, applied: [String], portsByAge: [PublishedPort])
+        -> StackValue
+    {
         let dropped = Set(applied).subtracting(entries(declared))
         switch (declared, present) {
         case (.map(let wanted), .map(let pairs)?):
             return .map(pairs.filter { !dropped.contains(entry($0.key, $0.value)) }.merging(wanted) { $1 })
         case (.list(let wanted), .list(let items)?):
-            let others = unclaimed(items, wanted: wanted, dropped: dropped)
+            let others = unclaimed(items, wanted: wanted, dropped: dropped, portsByAge: portsByAge)
             guard !others.isEmpty else { return declared }
             if Set(items) == Set(wanted + others) { return .list(items) }
             if case .set = form { return .list((wanted + others).sorted()) }
@@ -51,16 +53,23 @@ extension StackField {
         }
     }
 
-    private func unclaimed(_ items: [String], wanted: [String], dropped: Set<String>) -> [String] {
+    private func unclaimed(_ items: [String], wanted: [String], dropped: Set<String>, portsByAge: [PublishedPort])
+        -> [String]
+    {
         guard name == "ports" || name == "clusterPorts" else {
             let taken = Set(wanted.flatMap(places))
             // The files of cloud-init belong to `userData`.
             return items.filter { !dropped.contains(entry($0)) && taken.isDisjoint(with: places($0)) }
-                .filter { name != "files" || HostFile($0)?.target.hasPrefix(HostFile.seedDirectory) != true }
+                .filter { name != "files" || !HostFile.seedPaths.contains(HostFile($0)?.target ?? "") }
         }
-        // A declared port may leave the host's side open.
+        // A declared port may leave the host's side open. It then means the oldest that the daemon could have chosen.
+        func rank(_ port: PublishedPort) -> Int {
+            let age: Int = portsByAge.firstIndex(of: port) ?? portsByAge.count
+            return Permission.tenantPorts.contains(port.hostPort) ? age : age + portsByAge.count + 1
+        }
+        let present: [PublishedPort] = items.compactMap { PublishedPort($0) }.sorted { rank($0) < rank($1) }
         let declared = wanted.compactMap { PublishedPort($0) }
-        return items.compactMap { PublishedPort($0) }.compared(to: declared).extra
+        return present.compared(to: declared).extra
             .compared(to: dropped.sorted().compactMap { PublishedPort($0) }).extra
             .filter { !declared.contains(where: $0.overlaps) }.map(\.description)
     }

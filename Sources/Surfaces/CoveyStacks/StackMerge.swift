@@ -11,6 +11,8 @@ struct StackMerge {
         static let imageSource = "imageSource"
         /// Set while an apply may have stopped the VM, or owes it a restart.
         static let restart = "isRestarting"
+        /// Set while an apply may not have given the VM the file's `ttl`.
+        static let ttl = "isSettingTTL"
     }
 
     let declared: StackResource
@@ -32,6 +34,26 @@ struct StackMerge {
         // A plan hides the values that have come from an env file.
         if last?["envFile"] != nil, declared.fields["envFile"] == nil { wanted.fields["envFile"] = .list([]) }
         return wanted
+    }
+
+    /// What changes. A line that is as it was last applied neither renews a VM's time to live, which runs out, nor
+    /// takes away a disk that was restored from a backup, which has become the VM's image.
+    func differences(of wanted: StackResource, hasNewImage: Bool) -> [StackStep.Difference] {
+        guard declared.kind == .machines else { return wanted.differences(from: existing, hasNewImage: hasNewImage) }
+        var compared: StackResource = wanted
+        if let ttl = declared.fields["ttl"], ttl != .text("none"), let applied = last?["ttl"], last?[Mark.ttl] == nil,
+            MachineField.ttl.key.entries(ttl).allSatisfy({ applied.contains($0) })
+        {
+            compared.fields["ttl"] = nil
+        }
+        let all: [StackStep.Difference] = compared.differences(from: existing, hasNewImage: hasNewImage)
+        guard !hasNewImage, let image = declared.fields["image"], let present = existing.fields["image"],
+            present.shown.hasPrefix("restored/"), last?["image"] == MachineField.image.key.entries(image)
+        else { return all }
+        compared.fields["image"] = present
+        let others: [StackStep.Difference] = compared.differences(from: existing)
+        // A VM that is replaced anyway gets the file's image.
+        return others.contains(where: \.isFixed) ? all : others
     }
 
     /// What it has, although its file lacks it and a new one would not get it. Empty unless ``last`` is nil, since all
@@ -59,7 +81,8 @@ struct StackMerge {
         // An empty list or map says that there is to be none.
         if own == field.empty, field.name != "env" || declared.items("envFile").isEmpty { return own }
         guard let value = own ?? (last?[field.name] == nil ? nil : field.empty) else { return nil }
-        return field.merging(value, with: existing.fields[field.name], applied: last?[field.name] ?? [])
+        return field.merging(
+            value, with: existing.fields[field.name], applied: last?[field.name] ?? [], portsByAge: existing.portsByAge)
     }
 
     private func unlistedEntries(_ field: StackField) -> StackValue? {
@@ -73,12 +96,15 @@ struct StackMerge {
 
     private func isCovered(_ file: String, by own: [String]) -> Bool {
         guard let target = HostFile(file)?.target else { return false }
-        return target.hasPrefix(HostFile.seedDirectory) || own.contains { HostFile($0)?.target == target }
+        return HostFile.seedPaths.contains(target) || own.contains { HostFile($0)?.target == target }
     }
 
     /// The value of a key that the file has lost; nil if it stays as it is.
     private func reset(_ field: StackField) -> StackValue? {
-        guard let applied = last?[field.name], field.isAmong(applied, existing.fields[field.name]) else { return nil }
+        guard let applied = last?[field.name] else { return nil }
+        // An expiry does not show which time to live it came from.
+        let hadTTL: Bool = field.name == "ttl" && applied != field.entries(.text("none"))
+        guard hadTTL || field.isAmong(applied, existing.fields[field.name]) else { return nil }
         if field.isCommand, !(declared.items("command") + declared.items("args")).isEmpty { return nil }
         return fresh(field)
     }

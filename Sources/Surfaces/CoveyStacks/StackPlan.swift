@@ -63,6 +63,7 @@ package struct StackPlan: Hashable, Sendable {
             } else if step.action != .remove {
                 var keys = step.applied.merging(values.resources[id] ?? [:]) { Set($0 + $1).sorted() }
                 if step.restarts { keys[StackMerge.Mark.restart] = [] }
+                if step.differences.contains(where: { $0.field == "ttl" }) { keys[StackMerge.Mark.ttl] = [] }
                 values.resources[id] = keys
             }
         }
@@ -95,10 +96,11 @@ package struct StackPlan: Hashable, Sendable {
 }
 
 extension AppliedValues {
-    /// The same once every VM has had the restart that it was owed.
+    /// The same once every VM has had the restart and the time to live that it was owed.
     package var withoutRestarts: AppliedValues {
         var values = self
-        values.resources = resources.mapValues { $0.filter { $0.key != StackMerge.Mark.restart } }
+        let marks: [String] = [StackMerge.Mark.restart, StackMerge.Mark.ttl]
+        values.resources = resources.mapValues { $0.filter { !marks.contains($0.key) } }
         return values
     }
 }

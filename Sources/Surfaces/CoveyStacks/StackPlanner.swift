@@ -51,10 +51,14 @@ struct StackPlanner {
         return resources["images/\(name)"] ?? (try? ImageReference(name)).flatMap { resources["images/\($0.familiar)"] }
     }
 
-    /// The source that a resource's last file had for an image, if this file has another.
+    /// The source that a resource's last file had for an image, if this file has another. Without such a file, it is
+    /// the source of the image that the resource is or has.
     private func formerSource(of image: StackResource?, for resource: StackResource) -> String? {
-        guard let source = image?.imageSource else { return nil }
-        return applied.values.resources[resource.id]?[StackMerge.Mark.imageSource]?.first { $0 != source }
+        guard let image, let source = image.imageSource else { return nil }
+        let key: String = StackMerge.Mark.imageSource
+        if let last = applied.values.resources[resource.id]?[key] { return last.first { $0 != source } }
+        let present: String? = there[resource.id]?.imageValues[key]?.shown ?? there[image.id]?.imageSource
+        return present == source ? nil : present
     }
 
     /// An image changes only with its line in the file, since the registry's tag may have moved on.
@@ -89,7 +93,7 @@ struct StackPlanner {
         // A count that the file has lost has no default to return to.
         let lacksCount = last?["backupKeep"] != nil && resource.fields["backupEvery"] != nil
         try (lacksCount ? wanted : wanted.keepingSchedule(of: existing)).checkSchedule()
-        var differences = wanted.differences(from: existing, hasNewImage: hasNewImage)
+        var differences = merge.differences(of: wanted, hasNewImage: hasNewImage)
         let isReplaced = try requiresReplacement(wanted, existing, differences)
         var keys: [String] = []
         var starts = false

@@ -30,6 +30,7 @@ extension StackResource {
         self.init(.images, image.metadata, fields)
         self.fields["labels"] = nil
         imageValues = Self.values(of: image.status.configuration.healthCheck.map { HealthCheck($0) })
+        imageValues[StackMerge.Mark.imageSource] = imageSource.map { StackValue.text($0) }
         imageValues["kernel"] = image.spec.kernel.map { .text($0) }
         imageValues["disk"] = image.status.size.map { .text(max($0, .defaultRootDisk).description) }
     }
@@ -46,6 +47,7 @@ extension StackResource {
         }
         self.init(.machines, machine.metadata, fields)
         unsaid = Self.unsaid(spec)
+        portsByAge = spec.declaredPorts + spec.clusterPorts
         let status = machine.status
         if spec.wanted == .running, status.phase == .failed, status.startedAt == nil { startError = status.lastError }
         show(spec.backups)

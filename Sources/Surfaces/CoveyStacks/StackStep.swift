@@ -98,9 +98,10 @@ extension StackStep {
     package func patch(stack: String) -> MachinePatch {
         var patch = MachinePatch()
         for difference in optionDifferences { patch.values[difference.field] = difference.to }
-        // A new image brings its own command, health check and size, unless the file has them.
-        let ofImage = patch.image == nil ? [] : ["command", "args", "disk"] + StackResource.healthKeys
-        for key in ofImage + ["noStart", "cold"] where patch.values[key] == nil {
+        // A new image brings its own command, health check, size and kernel, unless the file has them.
+        let ofImage: [String] =
+            patch.image == nil ? [] : ["command", "args", "disk", "kernel"] + StackResource.healthKeys
+        for key in ofImage + ["noStart", "cold", "ttl"] where patch.values[key] == nil {
             patch.values[key] = resource.fields[key]
         }
         if case .map(var labels)? = resource.fields["labels"] ?? there?.fields["labels"] {

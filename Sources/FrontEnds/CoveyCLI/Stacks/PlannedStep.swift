@@ -58,7 +58,7 @@ struct PlannedStep: Encodable {
         case .map(let pairs) where hidesValues: StackValue.list(pairs.keys.sorted()).shown
         case .list(let items) where key == "files":
             StackValue.list(
-                items.compactMap { HostFile($0)?.target }.filter { !$0.hasPrefix(HostFile.seedDirectory) }
+                items.compactMap { HostFile($0)?.target }.filter { !HostFile.seedPaths.contains($0) }
                     .map { edited.contains($0) ? "\($0) (edited)" : $0 }
             ).shown
         case _: edited.isEmpty ? value.shown : "\(value.shown) (edited)"

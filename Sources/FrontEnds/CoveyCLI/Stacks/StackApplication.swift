@@ -58,6 +58,22 @@ struct StackApplication: Sendable {
         try await judge(all: unjudged)
     }
 
+    /// Errors: those that ``carryOut(done:)`` would end with, as far as they are known without waiting.
+    func judgeNow() async throws {
+        var failed: [StackResource] = []
+        for step in plan.steps where step.action == .keep {
+            guard let workload = step.there else { continue }
+            if workload.startError != nil {
+                failed.append(workload)
+            } else if workload.kind == .services {
+                let service: ReplicatedService = try await client.services.get(workload.name)
+                let isCurrent: Bool = service.status.observedGeneration == service.metadata.generation
+                if isCurrent, service.status.phase == .stalled { failed.append(workload) }
+            }
+        }
+        try await judge(all: failed)
+    }
+
     private func judge(all workloads: [StackResource]) async throws {
         var failures: [CoveyError] = []
         for workload in workloads {

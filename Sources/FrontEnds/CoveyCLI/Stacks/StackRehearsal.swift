@@ -28,8 +28,12 @@ struct StackRehearsal: Sendable {
                 if let scheduled = step.newSchedule { try await application.requireStore(of: scheduled) }
                 try await check(step, at: index, precedesOthers: index < lastToStart)
             } catch let error as CoveyError where error.code != .unavailable && error.code != .cancelled {
-                // The daemon checks such a step against what is in use now, so it is checked again in its turn.
-                if !mayFreeRoom || error.code != .exhausted { problems.append(error.with(context: step.subject)) }
+                // The daemon checks such a step against what is in use now. The joint check knows what is freed.
+                if mayFreeRoom, error.code == .exhausted {
+                    try await noteSize(of: step)
+                } else {
+                    problems.append(error.with(context: step.subject))
+                }
             }
             if step.mayFreeRoom { mayFreeRoom = true }
         }
@@ -99,6 +103,38 @@ struct StackRehearsal: Sendable {
         calls.outcomes.append(.init(name: step.resource.name, isService: step.resource.kind == .services, specs: specs))
     }
 
+    /// Notes what a VM or service is to take of the quota and the nodes, where no dry run has returned its spec.
+    private mutating func noteSize(of step: StackStep) async throws {
+        let resource: StackResource = step.resource
+        guard step.action == .change || step.action == .replace else { return }
+        var spec: MachineSpec
+        var count: Int = 1
+        switch resource.kind {
+        case .machines: spec = try await client.machines.get(resource.name).spec
+        case .services:
+            let service: ReplicatedService = try await client.services.get(resource.name)
+            spec = service.spec.current.machine
+            count = resource.number("replicas") ?? service.spec.replicas
+        case .networks, .volumes, .images: return
+        }
+        for difference in step.differences {
+            let text: String = difference.to.shown
+            let ports: [PublishedPort] = resource.items(difference.field).compactMap { PublishedPort($0) }
+            switch difference.field {
+            case "cpus": spec.cpus = Int(text) ?? spec.cpus
+            case "memory": spec.memory = ByteCount(text) ?? spec.memory
+            case "disk": spec.disk = ByteCount(text) ?? spec.disk
+            case "scratch": spec.scratch = ScratchDisk(text)
+            case "ports": spec.ports = ports
+            case "clusterPorts": spec.clusterPorts = ports
+            // A VM with other placement rules may leave its node.
+            case _ where StackStep.placementKeys.contains(difference.field): spec.placement = Placement()
+            case _: break
+            }
+        }
+        note(step, specs: Array(repeating: spec, count: count))
+    }
+
     /// The request for a new VM, without its files and without an image that does not exist yet.
     private func request(for planned: StackStep) async throws -> MachineRequest {
         var resource = planned.omitting { _, _ in false }.resource
@@ -142,10 +178,28 @@ extension StackStep {
 
     /// Whether a later step may get quota or capacity that this one gives up.
     fileprivate var mayFreeRoom: Bool {
-        let keys = [
-            "ports", "clusterPorts", "cpus", "memory", "disk", "replicas", "node", "nodeLabels", "spread", "colocate",
-            "scratch",
-        ]
-        return action == .remove || differences.contains { keys.contains($0.field) }
+        action == .remove || differences.contains { Self.placementKeys.contains($0.field) || $0.isDecrease }
+    }
+
+    fileprivate static let placementKeys: [String] = ["node", "nodeLabels", "spread", "colocate"]
+}
+
+extension StackStep.Difference {
+    /// Whether it takes less of something that has a quota or a capacity.
+    fileprivate var isDecrease: Bool {
+        guard let from else { return false }
+        return amount(to) < amount(from)
+    }
+
+    private func amount(_ value: StackValue) -> Int64 {
+        switch field {
+        case "cpus", "replicas": return Int64(value.shown) ?? 0
+        case "memory", "disk": return ByteCount(value.shown)?.bytes ?? 0
+        case "scratch": return ScratchDisk(value.shown)?.size.bytes ?? 0
+        case "ports", "clusterPorts":
+            guard case .list(let items) = value else { return 0 }
+            return Int64(items.count)
+        case _: return 0
+        }
     }
 }

@@ -28,7 +28,8 @@ struct StackRun: Sendable {
             throw error
         }
         try show(rehearsal.plan)
-        guard !dryRun else { return }
+        // A real run judges them after its steps, which may repair them.
+        guard !dryRun else { return try await application(rehearsal.plan).judgeNow() }
         var plan = rehearsal.plan
         if try await application(plan).fetchImages() || rehearsal.lacksKernel {
             if rehearsal.lacksKernel {

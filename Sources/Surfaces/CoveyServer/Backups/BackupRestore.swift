@@ -96,6 +96,9 @@ struct BackupRestore: Sendable {
         }
         let created = try VirtualMachine(made.virtualMachine)
         undo.add { try await delete(created) }
+        if machine.hasFiles, !created.spec.files.isEmpty {
+            _ = try await repositories.machines.updateStatus(created.metadata.id) { $0.hasFiles = true }
+        }
         // A start that fails during the creation would delete the VM. One that waits for a node cannot fail yet.
         if created.status.node != nil { try await context.finish(Operation(made.operation), within: .seconds(600)) }
         // A container is created with ports that are taken, but would not start.

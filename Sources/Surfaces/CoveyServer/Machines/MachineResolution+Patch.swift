@@ -17,7 +17,8 @@ extension MachineResolution {
 
     /// What a spec has from its old image, it gets from the new one.
     func setImage(_ name: String, of spec: inout MachineSpec, tenant: Tenant, requestID: String) async throws {
-        let old = try await image(of: spec)?.status.configuration ?? ImageConfiguration()
+        let former: Image? = try await self.image(of: spec)
+        let old = former?.status.configuration ?? ImageConfiguration()
         let image = try await image(named: name, tenant: tenant, requestID: requestID)
         guard image.status.state == .ready || image.spec.source == .builtIn else {
             throw CoveyError(
@@ -26,6 +27,15 @@ extension MachineResolution {
         let new = image.status.configuration
         spec.image = name
         spec.imageID = image.metadata.id
+        let formerKernel: String = former?.spec.kernel ?? KernelChoice.defaultName
+        let newKernel: String = image.spec.kernel ?? KernelChoice.defaultName
+        let ownKernel: String? = spec.nextKernel?.name ?? spec.kernel
+        if newKernel != formerKernel, ownKernel == nil || ownKernel == formerKernel {
+            let choice: KernelChoice = try await kernel(named: newKernel, tenant: tenant)
+            spec.kernel = nil
+            spec.nextKernel = nil
+            spec.kernelID = choice.id
+        }
         if let size = image.status.size { spec.fitRootDisk(to: size) }
         if spec.health == old.healthCheck.map({ HealthCheck($0) }) {
             spec.health = new.healthCheck.map { HealthCheck($0) }

@@ -139,7 +139,8 @@ struct StackForking: Sendable {
         try await repositories.stacks.finishFork(of: copy) { spec in
             spec.fork?.expiresAt = plan.options.ttl.map { now.advanced(by: $0) }
             for member in plan.members { spec.declaration.workloads[member.name] = member.after }
-            spec.declaration.applied = plan.record?.spec.declaration.applied?.renamed(plan.names, isFork: true)
+            spec.declaration.applied = plan.record?.spec.declaration.applied?.renamed(
+                plan.names, isFork: true, keepsClusterPorts: plan.options.keeps.contains(.clusterPorts))
             guard plan.options.keeps.contains(.backups) else { return }
             spec.backups = plan.record?.spec.backups
             spec.backups?.since = now

@@ -24,6 +24,8 @@ struct StackPreflight {
     private var queued: [VirtualMachine] = []
     /// The VMs that are deleted or shrunk before.
     private var freed: Set<MachineID> = []
+    /// The new specs of the VMs whose placement rules stay.
+    private var resized: [MachineID: MachineSpec] = [:]
     private var freedNames: Set<String> = []
     private var repositories: Repositories { context.repositories }
 
@@ -55,6 +57,7 @@ struct StackPreflight {
         for call in request.services { try await attempt("service \(call.name)") { try await $0.add(call) } }
         if let error = CoveyError(listing: problems) { throw error }
         try await repositories.tenants.checkRoom(for: added, replacing: removed, and: amounts, in: tenant)
+        try await checkGrowth()
         try await checkCapacity()
     }
 
@@ -122,6 +125,11 @@ struct StackPreflight {
         // The client may have made them up, and sums of them must not overflow.
         if let spec = specs.first { try context.validation.check(sizeOf: spec) }
         added += specs
+        if !workload.isService, let machine = present.first, let spec = specs.first,
+            spec.placement == machine.spec.placement
+        {
+            resized[machine.metadata.id] = spec
+        }
         for (index, machine) in present.enumerated() {
             let keepsRoom =
                 index < specs.count && specs[index].memory >= machine.spec.memory
@@ -215,6 +223,36 @@ struct StackPreflight {
         request.clusterPorts = []
         request.runtime?.extraHosts = []
         return request
+    }
+
+    /// Errors: ``ErrorCode/exhausted`` if a node lacks room for its VMs that grow, even with what the plan frees.
+    private func checkGrowth() async throws {
+        guard !resized.isEmpty else { return }
+        let view = try await repositories.placements.view(from: context.settings.node)
+        for member in view.members {
+            var free: Resources = member.node.capacity - member.reserved
+            var increase: Resources = .zero
+            for held in member.reservations {
+                guard let spec = resized[held.machine] else {
+                    if freed.contains(held.machine) { free += held.resources }
+                    continue
+                }
+                let needed: Resources = Resources(spec, isRunning: held.isRunning)
+                // A replacement may go to another node, or preempt a VM.
+                let fitsElsewhere: Bool = view.members.contains { other in
+                    other.node.metadata.id != member.node.metadata.id
+                        && needed.fits(in: other.node.capacity - other.reserved)
+                }
+                let mayMove: Bool = spec.placement?.nodeID == nil && fitsElsewhere
+                let mayPreempt: Bool = member.reservations.contains { $0.priority < held.priority }
+                let mayGoAround: Bool = (mayMove || mayPreempt) && !needed.fits(in: held.resources)
+                if !mayGoAround { increase += needed - held.resources }
+            }
+            guard let shortage = increase.shortage(in: free) else { continue }
+            throw CoveyError(
+                .exhausted, "node \(member.node.metadata.name) has \(shortage)",
+                remedy: "add capacity, or ask for less", retryable: false)
+        }
     }
 
     /// Errors: ``ErrorCode/exhausted`` if the nodes cannot run all new VMs.
