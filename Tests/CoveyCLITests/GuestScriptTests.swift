@@ -153,4 +153,70 @@ import Testing
                 "orphan unreadable", "stashed commits", "tagged commits", "unborn files", "workspace/ignored files",
             ])
     }
+
+    @Test("commits that a rebase left detached, and a submodule's files without their repository, are work")
+    func leftBehind() async throws {
+        let machine: Machine = try await Machine()
+        defer { do { try removeTree(machine.folder) } catch { Issue.record(error) } }
+        let left: [String] = try await machine.succeed(
+            """
+            set -e
+            cd "$1"
+            work() { echo $1 > $1 && git add $1 && git commit -qm $1; }
+            git branch other && git branch merged && work ahead
+            git checkout -q merged && work rebased && git rebase -q main
+            git checkout -q main && git merge -q merged && git branch -q -d merged
+            git checkout -q --detach && work left && git rev-parse HEAD && git rebase -q main other
+            for name in lost absorbed empty; do
+                mkdir $name && git update-index --add --cacheinfo "160000,$(git rev-parse HEAD),$name"
+            done
+            git commit -qm submodules && git rm -q --cached absorbed && echo x > lost/new && echo x > absorbed/new
+            """)
+        let state: MachineState = try MachineState(lines: try await machine.succeed(GuestScripts.state))
+        let detached: [String] = state.references.filter { $0.key.hasPrefix("detached/") }.map { $0.value }
+        #expect(detached == left)
+        #expect(state.inner == ["\(machine.top)/lost"])
+        let shown: [String] = try await machine.succeed("git -C \"$1\" show refs/covey/found/uncommitted:absorbed/new")
+        #expect(shown == ["x"])
+    }
+
+    @Test("no tag, linked working tree or index flag hides another repository's work, and a clone's tags are none")
+    func hiddenWork() async throws {
+        let machine: Machine = try await Machine()
+        defer { do { try removeTree(machine.folder) } catch { Issue.record(error) } }
+        try await machine.succeed(
+            """
+            set -e
+            export GIT_AUTHOR_NAME=x GIT_AUTHOR_EMAIL=x@x GIT_COMMITTER_NAME=x GIT_COMMITTER_EMAIL=x@x
+            root=$PWD
+            work() { echo $1 > $1 && git add $1 && git commit -qm $1; }
+            clone() {
+                cd "$root" && git clone -q up "$@" 2>/dev/null && cd $1
+                git remote set-url origin git@example.com:app
+            }
+            git init -q -b main up && cd up && work a && work b && git checkout -q --detach && work release
+            git tag -a -m release release && git checkout -q main
+            clone fresh
+            clone pinned -b release
+            clone visited && git checkout -q release && git checkout -q main && git worktree add -q ../at release
+            clone sparse && git update-index --skip-worktree a b && rm a
+            clone rebased && git reset -q --hard HEAD~1 && work c && git rebase -q origin/main && git tag v1
+            clone mailed && git format-patch -1 --stdout release | GIT_COMMITTER_NAME=y git am -q
+            git tag v1 && git reset -q --hard origin/main
+            clone tagged && git worktree add -q --detach ../one && cd ../one && work c && git tag v1
+            git reset -q --hard main
+            clone left && git worktree add -q --detach ../two && cd ../two && work c && git checkout -q --detach main
+            clone skipped && git update-index --skip-worktree a && echo x > a
+            clone assumed && git update-index --assume-unchanged a && echo x > a
+            """)
+        let clean: [String] = ["fresh", "pinned", "visited", "at", "sparse"]
+        let places: [String] = clean + ["rebased", "mailed", "tagged", "left", "skipped", "assumed"]
+        let arguments: String = places.joined(separator: " ")
+        let lines: [String] = try await machine.succeed("set -- mark -- \(arguments)\n\(GuestScripts.strayWork)")
+        let found: [String] = try StrayWork.read(lines, about: places).map { "\($0.path) \($0.kind)" }
+        let expected: [String] = [
+            "rebased commits", "mailed commits", "tagged commits", "left commits", "skipped files", "assumed files",
+        ]
+        #expect(found == expected)
+    }
 }

@@ -168,6 +168,49 @@ import Testing
         #expect(try await checkout.references(below: WorkspaceNames.closed) == ["app-first/head": work])
     }
 
+    @Test("closing keeps the tags and the opened changes that the checkout does not have", arguments: [true, false])
+    func remains(isDiscarded: Bool) async throws {
+        let top: String = "/tmp/cvy-cli-\(UInt32.random(in: .min ... .max))"
+        try makeFolder(top)
+        defer { do { try removeTree(top) } catch { Issue.record(error) } }
+        let git: GitProgram = try GitProgram()
+        let script: String = """
+            set -e
+            git init -q -b main && git config user.name x && git config user.email x@example.com
+            echo 1 > a && git add a && git commit -qm one && echo 2 > a
+            git update-ref refs/covey/app/opened "$(git stash create)"
+            git tag -a -m notes v1 && git tag -a -m notes shared && git tag light
+            for name in v1 shared light; do git update-ref refs/covey/app/machine/tags/$name refs/tags/$name; done
+            git tag -d v1 light && git tag v1
+            """
+        try await git.succeed("test", ["-c", "alias.script=!sh", "script", "-c", script], in: top, settings: .none)
+        if isDiscarded { try await git.succeed("test", ["reset", "-q", "--hard"], in: top) }
+        let checkout: Checkout = try await Checkout(top, git: git)
+        let names: WorkspaceNames = WorkspaceNames(name: "app")
+        let base: String = try await git.succeed("test", ["rev-parse", "HEAD"], in: top).line
+        let opened: String = try await git.succeed("test", ["rev-parse", names.opened], in: top).line
+        var expected: [String: String] = try await checkout.references(below: names.machine)
+        expected["tags/shared"] = nil
+        if isDiscarded { expected["opened"] = opened }
+        let place: ScratchFolder = try ScratchFolder(in: checkout.commonFolder)
+        let scratch: ScratchRepository = try await ScratchRepository(of: checkout, in: place.path)
+        let part: WorkspacePart = WorkspacePart(
+            path: "", checkout: checkout, scratch: scratch, base: base, opened: opened, names: names)
+        try await WorkspaceRemains(part: part).settle("id") { _ in }
+        let kept: [String: String] = try await checkout.references(below: "\(WorkspaceNames.closed)/app-id")
+        #expect(kept == expected)
+        try place.remove()
+    }
+
+    @Test("a pull that leaves work in the machine is a conflict, with a remedy")
+    func incompletePull() throws {
+        try StrayWork.requireNone([], in: "app")
+        let stray: [StrayWork] = [StrayWork(path: "/root/lib", kind: .files)]
+        let error: CoveyError? = #expect(throws: CoveyError.self) { try StrayWork.requireNone(stray, in: "app") }
+        #expect(error?.code == .conflict)
+        #expect(error?.remedy?.contains("covey cp app:/root/lib") == true)
+    }
+
     @Test("nothing that a machine wrote speaks to the terminal")
     func text() {
         #expect(GuestText.plain("a\u{1B}[2J\u{7}\tb\u{202E}") == "a\u{FFFD}[2J\u{FFFD}\tb\u{FFFD}")

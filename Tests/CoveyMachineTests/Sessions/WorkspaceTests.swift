@@ -97,7 +97,8 @@ struct WorkspaceTests {
         for work in ["1 commit", "worktrees/try/uncommitted", "repository /root/lib"] {
             #expect(unpulled.code == 4 && unpulled.error.contains(work), "\(unpulled)")
         }
-        let copy = try await user.covey("workspace", "pull", "review")
+        let copy = try await user.run("workspace", "pull", "review")
+        #expect(copy.code == 4, "\(copy)")
         #expect(copy.text.contains("branch covey/review: ") && copy.error.contains("/root/lib"), "\(copy)")
         #expect(copy.text.contains("submodule libs/inner: branch covey/review: "), "\(copy)")
         #expect(
@@ -193,7 +194,7 @@ struct WorkspaceTests {
         // A repository of the machine's own comes by no pull.
         try await user.machine("owned", "cd /workspace && git init -q lib && echo x > lib/new")
         let inner = try await user.run("workspace", "pull", "-C", repository)
-        #expect(inner.code == 0 && inner.error.contains("repository /workspace/lib"), "\(inner)")
+        #expect(inner.code == 4 && inner.error.contains("repository /workspace/lib"), "\(inner)")
         let kept = try await user.run("workspace", "close", "owned")
         #expect(kept.code == 4 && kept.isClearError && kept.error.contains("repository /workspace/lib"), "\(kept)")
         try await user.machine("owned", "rm -rf /workspace/lib")

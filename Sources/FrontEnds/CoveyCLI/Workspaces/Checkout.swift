@@ -108,6 +108,18 @@ struct Checkout: Sendable {
         return found.code == 0 && !found.line.isEmpty
     }
 
+    /// Whether the user's own references hold what was pulled under a name, such as `heads/fix` or `tags/v1`.
+    func holds(_ object: String, pulledAs name: String) async throws -> Bool {
+        if name.hasPrefix("tags/") {
+            let found: GitOutcome = try await git.run(["show-ref", "--verify", "--hash", "refs/\(name)"], in: top)
+            return found.code == 0 && found.line == object
+        }
+        // A branch holds the commit of a tag object, and never the object.
+        let peeled: String? = try await commit(object)
+        guard peeled == object else { return false }
+        return try await isOnBranch(object)
+    }
+
     /// Sets a reference of ours, with a log of what it was. No hooks run.
     func set(_ reference: String, _ value: String) async throws {
         try await git.succeed(

@@ -4,10 +4,12 @@ extension GuestScripts {
     static let openingMark = "/var/lib/covey/workspace-opened"
 
     /// Shell functions. `remote URL` tells whether a URL is outside the machine, `remotes` lists the remotes that are,
-    /// and `abandoned` prints the commits that a checkout has left while HEAD was detached.
+    /// `abandoned GITDIR` prints the commits that a detached HEAD has left, and `unlinked GIT` the submodules that have
+    /// files and no repository, which git ignores.
     private static let functions = #"""
         export LC_ALL=C GIT_TERMINAL_PROMPT=0 GIT_NO_REPLACE_OBJECTS=1 GIT_OPTIONAL_LOCKS=0
         \#(trust)
+        tab=$(printf '\t')
         remote() {
             case $1 in file:* | /* | .* | *[/@]localhost[:/]* | *[/@]127.* | localhost:*) return 1 ;; *:*) return 0 ;; esac
             return 1
@@ -17,9 +19,39 @@ extension GuestScripts {
                 if remote "$(git remote get-url "$name" 2>/dev/null)"; then echo "$name"; fi
             done
         }
+        departures() {
+            last= on= held=
+            while read -r old new rest; do
+                # An orphan branch is entered without an entry.
+                [ "$old" = "$last" ] || echo "$last"
+                last=$new
+                case ${rest#*"$tab"} in
+                    'checkout: moving from '*) on=${rest##* } ;;
+                    rebase*'(start): checkout '* | 'rebase: checkout '*) echo "$held"; held=$old ;;
+                    rebase*': returning to refs/heads/'*)
+                        # A deleted branch has no log to show that the rebase was its own.
+                        if [ "${rest##* }" = "refs/heads/$on" ]; then
+                            git --git-dir="$1" show-ref -q --verify "${rest##* }" || held=
+                        fi
+                        echo "$held"
+                        held= on=${rest##* refs/heads/} ;;
+                esac
+            done <"$1/logs/HEAD"
+            echo "$held $last"
+        }
         abandoned() {
-            [ ! -e "$1/logs/HEAD" ] ||
-                sed -n 's/.*checkout: moving from \([0-9a-f]\{40,64\}\) to .*/\1/p' "$1/logs/HEAD"
+            [ -e "$1/logs/HEAD" ] || return 0
+            sed -n 's/.*checkout: moving from \([0-9a-f]\{40,64\}\) to .*/\1/p' "$1/logs/HEAD"
+            attached=$(git --git-dir="$1" log -g --format=%H --branches 2>/dev/null || :)
+            for id in $(departures "$1"); do
+                case $attached in *"$id"*) ;; *) echo "$id" ;; esac
+            done
+        }
+        unlinked() {
+            "$1" ls-files -s -z | tr '\000' '\n' | sed -n "s/^160000 [^$tab]*$tab//p" | while IFS= read -r path; do
+                [ -d "$path" ] && [ -n "$(ls -A "./$path")" ] || continue
+                git rev-parse --resolve-git-dir "./$path/.git" >/dev/null 2>&1 || printf '%s\n' "$(pwd -P)/$path"
+            done
         }
         """#
 
@@ -62,6 +94,7 @@ extension GuestScripts {
                 copy add -A -- . "$@"
             fi
             tree=$(copy write-tree)
+            unlinked copy | sed 's/^/inner /'
         }
         record() {
             head=$(here rev-parse -q --verify 'HEAD^{commit}' || :)
@@ -257,6 +290,61 @@ extension GuestScripts {
             { printf '%s\n' $theirs $elsewhere $more | sed '/^$/d'; } |
                 GIT_ALTERNATE_OBJECT_DIRECTORIES=$stores git rev-list --ignore-missing --stdin "$@"
         }
+        # The edits that git was told to assume unchanged, or to skip.
+        hidden() {
+            git ls-files -v -s -z | tr '\000' '\n' | sed -n "/^[Sa-z] 1[02]0[0-7]* .*$tab/p" |
+                while IFS= read -r line; do
+                    path=./${line#*"$tab"}
+                    set -- ${line%%"$tab"*}
+                    if [ -L "$path" ]; then
+                        id=$(printf %s "$(readlink "$path")" | git hash-object --stdin)
+                    elif [ -e "$path" ]; then
+                        id=$(git hash-object -- "${path#./}")
+                    else
+                        case $1 in [Ss]) continue ;; esac
+                        id=
+                    fi
+                    [ "$id" = "$3" ] || { echo "$path"; break; }
+                done
+        }
+        # Runs a function on the git directory of each working tree.
+        each() {
+            "$1" "$common"
+            set +f
+            set -f -- "$1" "$common"/worktrees/* "$common"/worktrees/.[!.]*
+            for dir; do
+                case $dir in /*) [ ! -e "$dir/HEAD" ] || "$1" "$dir" ;; esac
+            done
+        }
+        moves() {
+            if [ -e "$1/logs/HEAD" ]; then
+                sed "s/^[^ ]* \([^ ]*\) [^$tab]*$tab\{0,1\}/\1 /" "$1/logs/HEAD"
+            else
+                git --git-dir="$1" log -g --format='%H %gs' HEAD --
+            fi
+        }
+        # Every entry makes a commit, except those that are known only to move.
+        made() {
+            { each moves; git log -g --format='%H %gs' --branches; } | while read -r id what; do
+                case ${what%%:*} in
+                    '' | clone | checkout | reset | [Bb]ranch | 'initial pull' | 'rebase finished') continue ;;
+                    *'(start)' | *'(finish)' | *'(abort)' | *'(reset)') continue ;;
+                esac
+                case $what in
+                    commit*) ;;
+                    *': '[Ff]ast-forward | 'rebase: checkout '*) continue ;;
+                esac
+                echo "$id"
+            done | sort -u
+        }
+        heads() {
+            git --git-dir="$1" rev-parse -q --verify HEAD
+            abandoned "$1"
+        }
+        pending() {
+            git --git-dir="$1" for-each-ref --format='%(objectname)' refs/worktree
+            cat "$1/MERGE_AUTOSTASH" "$1/rebase-merge/autostash" "$1/rebase-apply/autostash"
+        }
         inspect() {
             cd -- "$1" || return 1
             if [ -d .git ]; then
@@ -279,7 +367,7 @@ extension GuestScripts {
             [ -n "$common" ] || return 1
             if [ -e .git ] && [ "$(git rev-parse --is-bare-repository)" = false ]; then
                 said=$(git status --porcelain --untracked-files=normal) || return 1
-                [ -z "$said" ] || { echo files; return 0; }
+                [ -z "$said$(hidden)$(unlinked git)" ] || { echo files; return 0; }
             fi
             # The repository of a linked working tree is a place of its own.
             [ "$own" = "$common" ] || return 0
@@ -290,16 +378,28 @@ extension GuestScripts {
             [ ! -e "$own/FETCH_HEAD" ] || while read -r id rest; do
                 if remote "${rest##* }"; then elsewhere="$elsewhere ^$id"; fi
             done <"$own/FETCH_HEAD"
-            more=
+            visited=
+            tags=$(git for-each-ref --format='%(objectname)' refs/tags)
             if [ -n "$(remotes)" ]; then
+                elsewhere="$elsewhere $(sed 's/^/^/' "$own/shallow")"
+                elsewhere="$elsewhere $(moves "$own" | sed -n 's/ clone: from / /p' | while read -r id url; do
+                    if remote "$url"; then echo "^$id"; fi
+                done)"
                 # The tags of a clone come from its remote, unless they have a commit that was made here.
-                made=$(git log -g --format='%H %gs' HEAD | sed -n 's/^\([0-9a-f]*\) commit.*/\1/p')
-                if [ -n "$made" ] && commits --tags | grep -qxF "$made"; then echo commits; return 0; fi
-                more="$(git for-each-ref --format='^%(objectname)' refs/tags) $(sed 's/^/^/' "$own/shallow")"
+                more=$tags
+                [ -z "$tags" ] || [ -z "$({ made; commits; } | sort | uniq -d)" ] || { echo commits; return 0; }
+                # They excuse only a HEAD that a clone, a checkout or a new working tree has put on them.
+                visited=$(each moves | sed -n -e 's/ clone: .*//p' -e 's/ checkout: moving .*//p' -e '/^[^ ]* $/p')
+                more="$(printf '%s\n' $tags | sed -n 's/^./^&/p') $(each heads)"
+                said=$(commits -n 1) || return 1
+                [ -z "$said" ] || { echo commits; return 0; }
+                tags=
             fi
-            more="$more $(abandoned "$own") $(git log -g --format=%H refs/stash --)"
-            more="$more $(cat "$own/MERGE_AUTOSTASH" "$own/rebase-merge/autostash" "$own/rebase-apply/autostash")"
-            said=$(commits -n 1 --exclude='refs/covey/*' --all) || return 1
+            more="$tags $(each pending) $(git log -g --format=%H refs/stash --)"
+            for id in $(each heads); do
+                case $visited in *"$id"*) ;; *) more="$more $id" ;; esac
+            done
+            said=$(commits -n 1 --exclude='refs/covey/*' --exclude='refs/tags/*' --glob='refs/*') || return 1
             [ -z "$said" ] || echo commits
         }
         position=0

@@ -22,7 +22,8 @@ struct MachineReading: Sendable {
         self.most = most
     }
 
-    /// What the machine has of each repository. One that it has no more is left out.
+    /// What the machine has of each repository. One that it has no more is left out: its files are then in its
+    /// parent's work, or in ``MachineState/inner``.
     ///
     /// Errors: ``ErrorCode/notFound`` where the folder is not there; ``ErrorCode/exhausted`` where more comes than may.
     func read(_ parts: [WorkspacePart], note: @Sendable (String) -> Void) async throws -> [PartWork] {

@@ -9,7 +9,7 @@ struct StrayWork: Hashable, Encodable, Sendable, CustomStringConvertible {
         case commits
         /// A repository that git cannot read.
         case unreadable
-        /// Patches of `git am`, files of Git LFS, or a working tree that cannot be read.
+        /// Patches of `git am`, files of Git LFS, an unreadable working tree, or a submodule without its repository.
         case other
     }
 
@@ -25,6 +25,16 @@ struct StrayWork: Hashable, Encodable, Sendable, CustomStringConvertible {
         case .unreadable: "repository \(place) (git cannot read it)"
         case .other: "directory \(place)"
         }
+    }
+
+    /// Ends a pull that has left work behind. Errors: ``ErrorCode/conflict`` unless there is none.
+    static func requireNone(_ stray: [StrayWork], in machine: String) throws(CoveyError) {
+        guard let first = stray.first else { return }
+        let listed: String = stray.map(\.description).joined(separator: ", ")
+        throw CoveyError(
+            .conflict, "some work was not pulled: \(listed)",
+            remedy: "all other work was pulled; push this from the VM, or copy it out and delete it there: "
+                + "covey cp \(machine):\(GuestText.plain(first.path)) .")
     }
 
     /// Searches all file systems that end with the machine.

@@ -68,7 +68,8 @@ struct WorkspacePull: Sendable {
         let folders = Set(incoming.flatMap { PathPrefixes.of($0) })
         for (name, commit) in try await checkout.references(below: part.names.machine)
         where folders.contains(name) || !new.isDisjoint(with: PathPrefixes.of(name)) {
-            if !work.state.commits.contains(commit), commit != part.base, try await !checkout.isOnBranch(commit) {
+            let isWork: Bool = !work.state.commits.contains(commit) && (commit != part.base || name.hasPrefix("tags/"))
+            if isWork, try await !checkout.holds(commit, pulledAs: name) {
                 // A name without a folder of its own can never be in the way again.
                 let flat = name.split(separator: "/").joined(separator: "-")
                 try await checkout.set(

@@ -49,12 +49,8 @@ struct WorkspacePullCommand: ClientVerb {
             for (pull, update) in decided { parts.append(try await pull.move(update)) }
             if let patch { try await write(patch, pulls) }
             let stray = try await session.strayWork(besides: pulls.map(\.work))
-            for work in stray {
-                note(
-                    "\(work) was not pulled; copy it with: covey cp \(session.workspace.name):\(GuestText.plain(work.path)) ."
-                )
-            }
             try tell(parts, stray, session.workspace, hasGit: pulls.first?.work.hasGit ?? true)
+            try StrayWork.requireNone(stray, in: session.workspace.name)
             return 0
         }
     }
