@@ -4,6 +4,7 @@ internal import CoveyStorage
 internal import CoveySystem
 internal import CoveyVMM
 internal import Glibc
+internal import Logging
 
 /// The leaks found by one scan.
 private struct LeakList {
