@@ -226,7 +226,47 @@ extension HistoryTests {
         }
     }
 
-    @Test("node rm names the trash of a node that is off")
+    @Test("a stack returns with its services' volumes, only in its own tenant, and its expired VM still fits its file")
+    func stackReturnsInFull() async throws {
+        let file = """
+            stack: shop
+            volumes:
+              up: { size: 16M }
+            machines:
+              web: { image: img, memory: 128M, disk: 32M, node: a, files: ["password:/etc/app.conf"] }
+            services:
+              db: { image: img, memory: 128M, disk: 32M, volumes: ["data:/data"], minReady: 1s }
+            """
+        try await Scenario.with(networks: true) { scenario in
+            try await scenario.apply(file)
+            try await scenario.write("root", to: scenario.machine("web"), root: true)
+            try await scenario.covey("vm set web --ttl 1s")
+            try await scenario.until("web expires") { _ in try await scenario.trashed == ["vm web"] }
+            try await scenario.covey("trash restore web")
+            try await scenario.covey("apply -f \(scenario.store(file))")
+            try await scenario.covey("vm start web")
+            #expect(try await scenario.read(scenario.machine("web"), root: true) == "root")
+
+            try await scenario.write("rows", to: scenario.writer(of: "db-data-1"))
+            try await scenario.covey("stack rm shop --volumes")
+            try await scenario.covey("tenant create other")
+            try await scenario.covey("volume create up --size 16M --label covey.stack=shop --tenant other")
+            try await scenario.covey("volume rm up --tenant other")
+            try await scenario.apply(file)
+            try await scenario.covey("volume protect up")
+            #expect(try await scenario.covey("trash restore --stack shop --replace", exits: 4).contains("protected"))
+            try await scenario.covey("volume protect up --off")
+            for rows in ["rows", "", "rows"] {
+                #expect(try await scenario.covey("trash restore --stack shop --replace") == "db-data-1\nup\n")
+                #expect(try await scenario.read(scenario.writer(of: "db-data-1")) == rows)
+            }
+            try await scenario.covey("trash purge --superseded")
+            #expect(try await scenario.trash().map(\.tenant) == ["other"])
+            #expect(try await scenario.covey("trash purge up --tenant other", exits: 2).contains("trash:volume_"))
+        }
+    }
+
+    @Test("node rm names the trash of a node that is off, and tenant rm waits for it")
     func trashOfSilentNode() async throws {
         try await Scenario.with { scenario in
             for line in [
@@ -238,6 +278,8 @@ extension HistoryTests {
             try await scenario.fleet.pass(.seconds(2))
             try await scenario.powerOff("c")
             try await scenario.fleet.pass(.seconds(30))
+            try await scenario.covey("tenant create acme")
+            #expect(try await scenario.covey("tenant rm --force acme", exits: 4).contains("node c"))
             #expect(try await scenario.covey("node rm c", exits: 4).contains("has volume data in its trash"))
             #expect(try await scenario.notes("node rm --force c").contains("volume data, which was in its trash"))
         }

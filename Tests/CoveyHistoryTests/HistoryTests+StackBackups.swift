@@ -254,7 +254,8 @@ extension HistoryTests {
             // Its deletion has to wait for its node.
             try await scenario.fleet.apply(.cut, to: "b")
             let changed = try scenario.store(file.replacing("V]", with: "V2]"))
-            try await scenario.simulated.launch(["apply", "--replace", "-f", changed], on: "a")
+            #expect(try await scenario.covey("apply --replace -f \(changed)", exits: 5).contains("--discard"))
+            try await scenario.simulated.launch(["apply", "--replace", "--discard", "-f", changed], on: "a")
             try await scenario.until("db is being deleted") { $0.machines.contains(where: \.spec.deleting) }
             #expect(try await scenario.covey("backup create --stack shop", exits: 4).contains("db is being replaced"))
             try await scenario.fleet.apply(.reconnect, to: "b")

@@ -4,6 +4,21 @@ import Testing
 
 // A volume's replica outlives its VM.
 extension HistoryTests {
+    @Test("a container that waits for room on its volume's node is placed elsewhere once that node is removed")
+    func waitingForRemovedNode() async throws {
+        try await Scenario.with { scenario in
+            for line in [
+                "volume create data --size 16M --node c", "node set c --overcommit memory=0.001",
+                "vm create --no-start --claim-at-start --name db \(Scenario.size) --volume data:/data img",
+            ] { try await scenario.covey(line) }
+            try await scenario.simulated.launch(["vm", "start", "db"], on: "a")
+            try await scenario.powerOff("c")
+            try await scenario.covey("volume detach data db")
+            try await scenario.until("c is removed") { _ in try await scenario.attempt("node rm --force c").code == 0 }
+            try await scenario.until("db runs") { $0.machines.first?.status.phase == .running }
+        }
+    }
+
     private static let service =
         "service create -d --name db --min-ready 2s \(Scenario.size) --volume data:/data --ha"
     private static let machine = "vm create --name db \(Scenario.size) --volume data:/data --ha --replicate 1h img"

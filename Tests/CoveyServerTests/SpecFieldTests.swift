@@ -79,6 +79,8 @@ struct SpecFieldTests {
         var machine = try original()
         // The cluster ports of a service's VM belong to the service.
         machine.spec.service = nil
+        // A copy's disk has its files already.
+        machine.status.copiedFrom = nil
         let manifest = BackupManifest(
             contents: BackupContents(image: "debian", kernel: "6.1", rootDisk: .gibibytes(1), volumes: []),
             architecture: .amd64, machine: machine, configuration: ImageConfiguration(), kernelDigest: "", networks: [])

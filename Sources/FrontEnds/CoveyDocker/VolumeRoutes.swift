@@ -54,7 +54,7 @@ enum VolumeRoutes {
         let takesNamed = try filters.flag("all") == true
         var deleted: [Volume] = []
         for volume in try await call.volumes()
-        where (takesNamed || volume.isAnonymous)
+        where (takesNamed || volume.isAnonymous) && !volume.isCopyOfNamed
             && filters.allows(labels: volume.metadata.clientLabels, created: volume.metadata.createdAt)
         {
             if try await pruning({ try await call.delete(volume) }) {
@@ -72,6 +72,11 @@ enum VolumeRoutes {
 
 extension Volume {
     fileprivate var isAnonymous: Bool { metadata.labels[Self.anonymousLabel] != nil }
+
+    /// A fork or a restore has made it, and it is anonymous only so that it goes with its VM.
+    fileprivate var isCopyOfNamed: Bool {
+        !metadata.isDockers && !(metadata.name.utf8.count == 64 && metadata.name.allSatisfy(\.isHexDigit))
+    }
 
     /// It is a disk, so the host has no mount point of it.
     var json: JSONValue {

@@ -137,14 +137,23 @@ extension Operator {
         }
         for host in records.members {
             let listing = try await fleet.covey(["doctor", "--leaks", "-q"], on: host)
-            _ = try await fleet.covey(["trash", "purge", "--superseded", "--node", host], on: host)
+            let entries = try await list([Leak].self, "trash", "ls", "--node", host) ?? []
+            for tenant in Set(entries.compactMap(\.tenant)).sorted() {
+                _ = try await fleet.covey(
+                    ["trash", "purge", "--superseded", "--node", host, "--tenant", tenant], on: host)
+            }
             for leak in listing.output.split(separator: "\n") {
                 _ = try await fleet.covey(["doctor", "--leaks", "--purge", String(leak)], on: host)
             }
             if let vmm = try fleet.vmms(on: host).first { throw Violation(.leaksNothing, "\(host) still runs \(vmm)") }
         }
         let files = HostFiles(of: records.members, in: fleet.directory, parts: ["vms", "volumes"])
-        if let path = files.paths.first(where: { !$0.split(separator: "/").contains(".boot-templates") }) {
+        // The output of a task that a restored store does not know stays until its space is needed.
+        let retained = files.paths.filter { $0.hasSuffix("/retained") }.map { $0.dropLast("retained".count) }
+        let unexplained = files.paths.filter { path in
+            !path.split(separator: "/").contains(".boot-templates") && !retained.contains { path.starts(with: $0) }
+        }
+        if let path = unexplained.first {
             throw Violation(.leaksNothing, "\(path) is left, and is no leak that can be purged")
         }
     }

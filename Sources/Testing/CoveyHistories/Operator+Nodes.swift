@@ -30,6 +30,10 @@ extension Operator {
             _ = try await perform(
                 Step(host: step.host, action: .covey(["vm", "protect", "--off", name], .exposes(name))))
         }
+        for volume in records.volumes where volume.spec.protected && records.host(volume.status.node) == node {
+            let words = ["volume", "protect", volume.metadata.name, "--off"]
+            _ = try await perform(Step(host: step.host, action: .covey(words, .protects(false))))
+        }
         let mustSucceed = records.members.allSatisfy { $0 == node || hosts[$0]?.isHealthy == true }
         let replicated =
             machines.filter { $0.replica != nil && $0.spec.expiresAt == nil }.flatMap(lasting)

@@ -15,6 +15,7 @@ extension Operator {
             try trash.check(on: serving, files, listed: listed, evictions: [], at: fleet.now, keptFor: time)
         } catch {
             let evictions = try await evictions()
+            for host in serving.sorted() { listed += try await list([Leak].self, "trash", "ls", "--node", host) ?? [] }
             try trash.check(on: serving, files, listed: listed, evictions: evictions, at: fleet.now, keptFor: time)
         }
     }

@@ -118,6 +118,11 @@ struct Operator {
             for member in records.members { try await apply(.stopDaemon, to: member) }
             try await fleet.restore(backup, on: host)
             ledger.noteRestore()
+            // The restored record is that of a replaced volume. Its successor's data is in quarantine.
+            for volume in backedUp?.volumes ?? []
+            where records.volumes.contains(where: {
+                $0.metadata.name == volume.metadata.name && $0.metadata.id != volume.metadata.id
+            }) { ledger.abandon(volume.metadata.name) }
             mayHaveLeaks = true
             for member in records.members { try await apply(.start, to: member) }
             try await fleet.pass(.seconds(10))

@@ -9,7 +9,7 @@ struct TrashCheck {
         let kind: String
         let name: String
         let id: String
-        let host: String
+        var host: String
         /// Nil is any.
         var markers: Set<String>?
         /// When it was last seen in use. Its time in the trash begins later.
@@ -129,7 +129,13 @@ struct TrashCheck {
         var first: Violation?
         for (index, subject) in owed.enumerated() {
             if listed.contains(where: { $0.id.contains(subject.id) }) { owed[index].isListed = true }
-            guard hosts.contains(subject.host), let fault = fault(of: owed[index], files) else {
+            // It may have moved since it was last seen.
+            if files.markersInTrash(of: subject.id, on: subject.host).isEmpty,
+                let host = listed.first(where: { $0.id.contains(subject.id) && !$0.redundant })?.node
+            {
+                owed[index].host = host
+            }
+            guard hosts.contains(owed[index].host), let fault = fault(of: owed[index], files) else {
                 owed[index].missedAt = nil
                 continue
             }

@@ -105,10 +105,13 @@ class Daily(Case):
         run("covey vm create --name own --no-start busybox:latest")
         run("covey volume create own --size 16M")
         run("covey network create own")
+        # A restored copy of a volume has this label.
+        run("covey volume create copy --size 16M --label covey.anonymous=")
         run("docker system prune -f --volumes")
         run("docker volume prune -af")
         for kind in ("vm", "volume", "network"):
             run(f"covey {kind} rm own")
+        run("covey volume rm copy")
 
     def test_coveys_own_options(self):
         file = self.write("file", "host\n")

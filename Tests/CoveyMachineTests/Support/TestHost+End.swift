@@ -45,7 +45,15 @@ extension TestHost {
     }
 
     /// It fails for nodes that are off or of an older release. What that leaves here is found by ``leftOfMachines()``.
-    func emptyTrash() async throws { _ = try await run("trash", "purge", "--superseded", limit: .seconds(60)) }
+    func emptyTrash() async throws {
+        let entries = Set(try await run("trash", "ls", "-q").lines.filter { $0.hasPrefix("trash:") })
+        guard !entries.isEmpty else { return }
+        _ = try await run("trash", "purge", "--superseded", limit: .seconds(60))
+        // Those of other tenants are left.
+        for id in try await run("trash", "ls", "-q").lines where entries.contains(id) {
+            _ = try await run("trash", "purge", id, limit: .seconds(60))
+        }
+    }
 
     /// The folders of machines, by id; what several of them share lies beside them.
     func machineFolders() throws -> [String] { try listFolder("\(root)/vms").filter { !$0.hasPrefix(".") } }

@@ -32,9 +32,12 @@ package struct Removal: Hashable, Codable, Sendable {
 
     package var disposal: Disposal
     package var refusal: Refusal?
+    /// The stack that it is removed with, of which a service's or an anonymous volume has no label.
+    package var stack: String?
 
     /// - Parameter pending: A request that is under way, whose consent still holds.
-    package init(_ disposal: Disposal, after pending: Removal? = nil) {
+    package init(_ disposal: Disposal, with stack: String? = nil, after pending: Removal? = nil) {
+        self.stack = stack ?? pending?.stack
         self.disposal = max(disposal, pending?.disposal ?? .keep)
     }
 

@@ -33,7 +33,8 @@ struct DataRecovery: Sendable {
         let ids = repositories.inventories
         do {
             switch entry.kind {
-            case .vm, .replica: try await recoverMachine(data, id, metadata(ids.nextID(VirtualMachine.self)))
+            case .vm, .replica:
+                try await recoverMachine(data, id, metadata(ids.nextID(VirtualMachine.self)), isItself: isItself)
             case .volume: try await recoverVolume(data, metadata(ids.nextID(Volume.self)), isItself: isItself)
             case .snapshot: try await recoverSnapshot(note, metadata(id.retyped()))
             case .image: try await recoverImage(note, metadata(id.retyped()))
@@ -51,7 +52,7 @@ struct DataRecovery: Sendable {
 
     /// It gets a new id, since the VM that it was may exist on another node.
     private func recoverMachine(
-        _ data: NodeInventory.Quarantined, _ old: MachineID, _ metadata: Metadata<VirtualMachine>
+        _ data: NodeInventory.Quarantined, _ old: MachineID, _ metadata: Metadata<VirtualMachine>, isItself: Bool
     ) async throws {
         let tenant = try Tenant(metadata.tenant)
         let source = data.entry.path
@@ -61,7 +62,13 @@ struct DataRecovery: Sendable {
         }
         if data.entry.suffix.isEmpty { try await requireUnused(by: old) }
         try await requireImage(spec.imageID, for: metadata.tenant)
-        (spec.source, spec.volumes, spec.placement, spec.startAtBoot) = (nil, [], nil, false)
+        // A member of a stack keeps the rules of its file, but never fails over unasked.
+        let isMember = isItself && metadata.labels.stackName != nil && spec.placement?.nodeID ?? node.id == node.id
+        var placement = isMember ? spec.placement : nil
+        placement?.onPartition = nil
+        placement?.replicateMilliseconds = nil
+        placement?.maxReplicaAgeMilliseconds = nil
+        (spec.source, spec.volumes, spec.placement, spec.startAtBoot) = (nil, [], placement?.unlessDefault, false)
         spec.service = nil
         spec.nextKernel = nil
         if let kernel = spec.kernelID, try await ifFound({ try await repositories.kernels.get(kernel) }) == nil {

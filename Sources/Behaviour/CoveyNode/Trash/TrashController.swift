@@ -51,7 +51,7 @@ final class TrashController: Sendable {
             leak.modifiedAt = entry.record?.at
             leak.expiresAt = entry.record?.at.advanced(by: node.settings.trashTime)
             leak.size = entry.size
-            leak.stack = entry.record?.note.labels?.stackName
+            leak.stack = entry.record?.note.labels?.stackName ?? entry.record?.stack
             leak.redundant = entry.record?.redundant == true
             return leak
         }

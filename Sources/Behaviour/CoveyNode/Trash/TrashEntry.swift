@@ -11,6 +11,8 @@ struct TrashEntry: Sendable {
         var note: DataNote
         /// Set for the root disk of a replica, which is the raw file ``replicaRoot``.
         var imageDigest: String?
+        /// See ``Removal/stack``.
+        var stack: String?
         /// See ``Leak/redundant``.
         @FalseWhenAbsent var redundant = false
 

@@ -55,9 +55,9 @@ struct TrashIntake: Sendable {
         note.labels?[RestoredLabel.replaced] = nil
         note.format = volume.spec.format
         note.status = volume.status
-        let candidate = try await pool.run { [record = record(reason.text, note)] in
-            try trash.candidate(volume: volume.metadata.id, record)
-        }
+        var record = record(reason.text, note)
+        record.stack = volume.spec.removal?.stack
+        let candidate = try await pool.run { [record] in try trash.candidate(volume: volume.metadata.id, record) }
         return try await keep(candidate, volume.spec.removal?.disposal ?? .keep, because: reason)
     }
 
@@ -147,6 +147,9 @@ struct TrashIntake: Sendable {
     private func rootDisk(of machine: VirtualMachine, because reason: String) throws -> TrashCandidate? {
         var note = notes.read(.vm, "\(machine.metadata.id)")
         note.describe(machine, on: node)
+        // A stack compares its file with these when the VM returns.
+        note.machine?.files = machine.spec.files
+        note.machine?.placement = machine.spec.placement
         var record = record(reason, note)
         record.redundant = machine.spec.role == .serviceReplica
         return try trash.candidate(rootDiskOf: machine.metadata.id, record)

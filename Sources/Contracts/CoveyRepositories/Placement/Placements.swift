@@ -52,7 +52,11 @@ package struct Placements: Sendable {
             else { continue }
             demand.pins[node] = "volume \(mount.volume) is on another node"
         }
-        if let node = spec.placement?.nodeID {
+        // A node that the daemon has chosen binds the VM only while it is a member.
+        if let node = spec.placement?.nodeID,
+            spec.placement?.node != nil || !spec.shares.isEmpty
+                || view.members.contains(where: { $0.node.metadata.id == node })
+        {
             demand.pins[node] =
                 spec.shares.isEmpty ? "the VM asks for another node" : "the VM shares a directory of another node"
         }

@@ -29,7 +29,7 @@ extension Volumes {
                 name, "is used by vm \(user)", "remove it there first: covey vm set \(user) --no-volume \(name)")
         }
         try volume.spec.checkReleased(name, but: machine)
-        guard let stack, reason != .failedCreation else { return }
+        guard let stack, reason != .failedCreation, reason != .replaced else { return }
         for other in try await Stacks(core: core).list(tenant).items
         where other.metadata.name != stack && other.spec.removal == nil && other.spec.declaration.volumes.contains(name)
         { throw Self.needed(name, "is declared by stack \(other.metadata.name)", "covey volume rm \(name)") }
@@ -46,7 +46,7 @@ extension Volumes {
         }
         return try await request(.deleteVolume, on: id, node: node, requestID: requestID) { name, spec in
             try spec.checkReleased(name, but: nil)
-            spec.removal = Removal(disposal, after: spec.deleting ? spec.removal : nil)
+            spec.removal = Removal(disposal, with: stack, after: spec.deleting ? spec.removal : nil)
             if !spec.deleting { spec.deletionReason = reason.rawValue }
             spec.deleting = true
         }

@@ -62,7 +62,7 @@ extension Volume {
         throw CoveyError(
             .conflict, "volume \(name) is attached to vm \(user.name)",
             remedy:
-                "detach it first (covey volume detach \(name) \(user.name)), or name the VM's service with --service",
+                "detach it first (covey volume detach \(name) \(user.name)), or restore a backup into the VM's service with --service",
             resource: ResourceReference("volume", name))
     }
 }

@@ -62,12 +62,17 @@ package struct VolumeClient: ServiceClient {
     }
 
     /// Deletes the anonymous volumes of a VM that is gone, except those that another VM uses.
-    package func deleteAnonymous(of machine: VirtualMachine) async throws {
+    ///
+    /// - Returns: Why some stay, for people.
+    @discardableResult
+    package func deleteAnonymous(of machine: VirtualMachine) async throws -> [String] {
+        var notes: [String] = []
         for id in machine.spec.declaredVolumes.filter(\.anonymous).compactMap(\.volumeID) {
             do { try await client.operations.complete(delete("\(id)")) } catch let error as CoveyError
                 where error.code == .conflict || error.code == .notFound
-            { continue }
+            { if error.code == .conflict { notes.append("\(error.message), so it stays") } }
         }
+        return notes
     }
 
     /// Asks for a volume to grow.

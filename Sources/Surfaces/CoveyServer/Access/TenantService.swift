@@ -51,12 +51,12 @@ struct TenantService: Covey_V1_Tenants.SimpleServiceProtocol, APIService {
         _ = try await tenants.get(tenant, withUsage: false)
         try await tenants.checkRemovable(tenant)
         let trash = try await TrashSurvey(of: "", in: tenant, context)
+        if let error = trash.errors.first {
+            throw CoveyError(
+                .conflict, "tenant \(tenant) may have data in the trash: \(error.message)",
+                remedy: "bring that node back, or remove it with covey node rm", retryable: false)
+        }
         if !request.force {
-            if let error = trash.errors.first {
-                throw CoveyError(
-                    .conflict, "tenant \(tenant) may have data in the trash: \(error.message)",
-                    remedy: "bring that node back, or add --force", retryable: false)
-            }
             guard trash.losses.isEmpty else {
                 throw CoveyError(
                     .conflict, "tenant \(tenant) still has \(trash.losses.abridged) in the trash",

@@ -153,6 +153,9 @@ struct TrashService: Covey_V1_Trash.SimpleServiceProtocol, APIService {
                 .conflict, "the trash has several kinds of entry named \(id)", remedy: "use an ID of covey trash ls")
         }
         guard let newest = named.max(by: { $0.leak.precedes($1.leak) }) else {
+            if let other = entries.last(where: { $0.leak.formerName == id && $0.leak.tenant == home }) {
+                throw CoveyError(.invalid, "the entry of \(id) must be named by its ID", remedy: "use \(other.leak.id)")
+            }
             throw CoveyError.notFound("trash entry", id, remedy: "list them: covey trash ls")
         }
         return newest

@@ -79,9 +79,12 @@ struct VolumeSwap: Sendable {
                 try await ifFound { try await repositories.volumes.get(id) }?.spec.attachments.isEmpty == false
                     ? nil : true
             }
+            // Its labels have passed to the volume that has its name now.
+            let heir = try await ifFound { try await repositories.volumes.named(old.formerName, tenant) }
+            let stack = heir?.metadata.labels.stackName ?? target?.service.metadata.labels.stackName
             let removal = try await ifFound {
                 try await repositories.volumes.requestRemoval(
-                    id, because: .replaced, disposal: disposal, node: context.settings.node,
+                    id, because: .replaced, disposal: disposal, by: stack, node: context.settings.node,
                     requestID: context.requestID(""))
             }
             guard let operation = removal?.operation else { return nil }

@@ -126,24 +126,39 @@ private struct TrashRestoreCommand: ClientVerb {
         }
     }
 
-    /// Refuses before the first restore if a name is taken.
+    /// Refuses before the first restore if a volume cannot give up its name.
     private func volumes(of stack: String, _ client: CoveyClient) async throws -> [Leak] {
         let (entries, errors) = try await client.trash.list(on: scope.node)
         if let error = errors.first { throw error }
-        let own = entries.filter { $0.kind == "volume" && $0.stack == stack && !$0.redundant }
-        guard Set(own.map(\.tenant)).count <= 1 else {
-            throw CoveyError(.conflict, "several tenants had a stack \(stack)", remedy: "choose one with --tenant")
+        let own = entries.filter {
+            $0.kind == "volume" && $0.stack == stack && $0.tenant == client.tenant && !$0.redundant
         }
         let newest = Dictionary(own.map { ($0.formerName ?? $0.id, $0) }) { $0.precedes($1) ? $1 : $0 }
         guard !newest.isEmpty else {
             throw CoveyError(.notFound, "the trash has no volume of stack \(stack)", remedy: "see covey trash ls")
         }
-        let present = replace || into != nil ? [] : try await client.volumes.list().map(\.metadata.name)
-        if let taken = present.first(where: newest.keys.contains) {
-            throw CoveyError(
-                .conflict, "volume \(taken) already exists", remedy: "add --replace, which moves it to the trash")
+        for volume in into == nil ? try await client.volumes.list() : [] where newest[volume.metadata.name] != nil {
+            try await checkReplaceable(volume, client)
         }
         return newest.sorted { $0.key < $1.key }.map(\.value)
+    }
+
+    private func checkReplaceable(_ volume: Volume, _ client: CoveyClient) async throws {
+        let name = volume.metadata.name
+        guard replace else {
+            throw CoveyError(
+                .conflict, "volume \(name) already exists", remedy: "add --replace, which moves it to the trash")
+        }
+        guard !volume.spec.protected else {
+            throw CoveyError(
+                .conflict, "volume \(name) is protected against deletion",
+                remedy: "remove the protection first: covey volume protect --off \(name)")
+        }
+        for user in volume.spec.attachments where try await client.machines.get("\(user.machine)").spec.service == nil {
+            throw CoveyError(
+                .conflict, "volume \(name) is attached to vm \(user.name)",
+                remedy: "remove the stack without its volumes first: covey stack rm \(stack ?? "NAME")")
+        }
     }
 }
 
@@ -156,7 +171,7 @@ private struct TrashPurgeCommand: ClientVerb {
     @OptionGroup var global: GlobalOptions
     @OptionGroup var scope: TrashScope
 
-    @Flag(help: "Delete all entries that would expire. Quarantined data has to be named.")
+    @Flag(help: "Delete the tenant's entries that would expire, and all copies that live on elsewhere.")
     var superseded = false
 
     @Argument(help: "The entries' IDs.")
@@ -174,7 +189,7 @@ private struct TrashPurgeCommand: ClientVerb {
             }
         }
         let (entries, errors) = try await client.trash.list(on: scope.node)
-        for entry in entries where entry.expiresAt != nil {
+        for entry in entries where entry.expiresAt != nil && (entry.redundant || entry.tenant == client.tenant) {
             // It may have expired meanwhile.
             _ = try await ifFound { try await client.trash.purge(entry.id, on: entry.node ?? "") }
             Standard.output(entry.id + "\n")

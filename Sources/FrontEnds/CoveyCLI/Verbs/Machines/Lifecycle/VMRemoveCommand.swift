@@ -24,7 +24,7 @@ struct VMRemoveCommand: ClientVerb {
         try await forEach(vms) { name in
             let asked = try await client.machines.delete(name, force: force, purge: purge)
             try await global.finish(deletion: asked.operation, with: client)
-            if volumes { try await client.volumes.deleteAnonymous(of: asked.subject) }
+            if volumes { global.show(notes: try await client.volumes.deleteAnonymous(of: asked.subject)) }
             try global.printed.mutated(asked.subject, name: name)
         }
     }
