@@ -68,7 +68,10 @@ struct DataRecovery: Sendable {
         placement?.onPartition = nil
         placement?.replicateMilliseconds = nil
         placement?.maxReplicaAgeMilliseconds = nil
-        (spec.source, spec.volumes, spec.placement, spec.startAtBoot) = (nil, [], placement?.unlessDefault, false)
+        spec.placement = placement?.unlessDefault
+        spec.source = nil
+        spec.volumes = []
+        spec.startAtBoot = false
         spec.service = nil
         spec.nextKernel = nil
         if let kernel = spec.kernelID, try await ifFound({ try await repositories.kernels.get(kernel) }) == nil {

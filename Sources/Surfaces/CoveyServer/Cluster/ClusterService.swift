@@ -101,7 +101,8 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol, APIService {
     /// - Throws: ``ErrorCode/conflict`` unless the loss is accepted, and if a running node has other data too.
     private func trashLosses(of node: Node, unless consent: String?) async throws -> (losses: [String], isSilent: Bool)
     {
-        let (id, name) = (node.metadata.id, node.metadata.name)
+        let id = node.metadata.id
+        let name = node.metadata.name
         let survey = try await TrashSurvey(of: "\(id)", in: nil, context)
         let isSilent = !survey.errors.isEmpty
         let losses = isSilent ? try await context.repositories.inventories.trash(of: id) : survey.losses
