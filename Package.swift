@@ -408,7 +408,7 @@ let suites: [Target] = [
             + (measuresCoverage ? ["covey", "covey-daemon"] : []),
         exclude: [
             "Backups", "Docker", "Firecracker", "Sandboxes", "Internet", "Images", "Manual/follow.py", "Packages",
-            "Power", "Services", "Stacks/faults.py", "Stacks/forks.py",
+            "Power", "Services", "Stacks/faults.py", "Stacks/forks.py", "Stacks/undo.py",
         ]),
 ]
 

@@ -70,6 +70,8 @@ struct TrashCheck {
             see("vm", machine.metadata, on: records.host(machine.status.node), spec.deleting, ledger, at: now)
         }
         for volume in records.volumes where volume.status.state == .ready {
+            // One that a restore has put in the place of an anonymous volume may never have had a VM.
+            if volume.metadata.labels[Volume.anonymousLabel] != nil { disposable.insert("\(volume.metadata.id)") }
             if volumeNames[volume.metadata.id] == nil { volumeNames[volume.metadata.id] = volume.metadata.name }
             see("volume", volume.metadata, on: records.host(volume.status.node), volume.spec.deleting, ledger, at: now)
         }
