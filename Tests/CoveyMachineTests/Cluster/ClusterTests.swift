@@ -20,6 +20,8 @@ struct ClusterTests {
             try await replicate(cluster, far)
             try await limit(cluster, far)
             try await TenantSteps(cluster: cluster).run()
+            // The removal of a node with data in its trash would need --force.
+            try await cluster.a.succeed("trash", "purge", "--superseded")
             try await examine(cluster)
             try await refuseStrangers(cluster)
             try await lose(cluster, far, usedToken: token)
