@@ -18,6 +18,8 @@ extension HistoryTests {
                 try await fleet.docker("POST", "/containers/create?name=job", container, on: "a")
                 try await fleet.docker("POST", "/containers/job/start", on: "a")
                 try await scenario.until("container \(number) is gone") { $0.machines.isEmpty }
+                // A released address stays reserved for a minute.
+                if number % 50 == 3 { try await fleet.pass(.seconds(10)) }
             }
             try await scenario.until("its anonymous volume is gone") { $0.volumes.map(\.metadata.name) == ["named"] }
             #expect(try await scenario.trash().isEmpty)
