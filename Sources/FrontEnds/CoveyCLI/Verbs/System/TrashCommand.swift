@@ -117,6 +117,9 @@ private struct TrashRestoreCommand: ClientVerb {
         let name = restored.resource.name
         do {
             if restored.notes.isEmpty {
+                // The removal of an anonymous volume would be for good.
+                let volume: Volume = try await client.volumes.get(name)
+                guard volume.leavesTrash(because: .requested) else { return try show(restored) }
                 try await client.operations.complete(client.volumes.delete(name))
             } else {
                 _ = try await client.trash.restore(name, as: nil, in: nil, on: "", replacing: .keep)
