@@ -273,6 +273,22 @@ extension HistoryTests {
         }
     }
 
+    @Test("a replaced VM keeps the expiry that was set by hand")
+    func expiryByHand() async throws {
+        try await Scenario.with(networks: true) { scenario in
+            try await scenario.apply(Self.site("user: root"))
+            try await scenario.fleet.pass(.seconds(120))
+            try await scenario.covey("vm set shop-web --ttl 1h")
+            let old: VirtualMachine = try await scenario.machine("shop-web")
+            try await scenario.fleet.pass(.seconds(120))
+            try await scenario.apply(Self.site("user: root, tmpfs: [/t]"))
+            let new: VirtualMachine = try await scenario.machine("shop-web")
+            #expect(new.metadata.id != old.metadata.id)
+            let delay = try #require(new.spec.expiresAt).since(#require(old.spec.expiresAt))
+            #expect(delay >= .zero && delay < .seconds(100))
+        }
+    }
+
     @Test("an unchanged file keeps a VM that was restored from its backup")
     func restoredMember() async throws {
         try await Scenario.with(networks: true) { scenario in

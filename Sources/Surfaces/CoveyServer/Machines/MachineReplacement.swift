@@ -40,7 +40,8 @@ struct MachineReplacement: Sendable {
         metadata.id = context.ids.next(VirtualMachine.self)
         metadata.labels = request.labels
         successor = VirtualMachine(metadata: metadata, spec: spec, status: MachineStatus())
-        ttl = request.ttl
+        let remaining: Duration? = old.spec.expiresAt.map { max($0.since(context.repositories.now()), .seconds(1)) }
+        ttl = patch.sets(.ttl) ? request.ttl : remaining
         self.routing = routing
     }
 
