@@ -61,7 +61,6 @@ struct DataRecovery: Sendable {
             throw CoveyError(.conflict, "\(source) has no root disk", remedy: "purge it")
         }
         if data.entry.suffix.isEmpty { try await requireUnused(by: old) }
-        try await requireImage(spec.imageID, for: metadata.tenant)
         // A member of a stack keeps the rules of its file, but never fails over unasked.
         let isMember = isItself && metadata.labels.stackName != nil && spec.placement?.nodeID ?? node.id == node.id
         var placement = isMember ? spec.placement : nil
@@ -84,6 +83,10 @@ struct DataRecovery: Sendable {
         spec.networks = spec.networks.compactMap { attachment in
             networks.first { $0.metadata.name == attachment.network }
                 .map { NetworkAttachment(network: attachment.network, networkID: $0.metadata.id) }
+        }
+        try await requireImage(spec.imageID, for: metadata.tenant) {
+            try await repositories.tenants.checkRoom(for: [spec], replacing: [], in: tenant)
+            try Self.requireFree(metadata, .vm, among: await repositories.machines.list(tenant).items.map(\.metadata))
         }
         try await disks.release(at: "\(source)/root")
         let target = node.layout.folder(metadata.id)
@@ -140,7 +143,10 @@ struct DataRecovery: Sendable {
                 .conflict, "it is a copy of snapshot \(other.metadata.name), which exists", remedy: "purge it")
         }
         try Names.check(metadata.name, kind: "snapshot")
-        try await requireImage(snapshot.spec.content.imageID, for: metadata.tenant)
+        try await requireImage(snapshot.spec.content.imageID, for: metadata.tenant) {
+            let others: [Snapshot] = try await repositories.snapshots.list(Tenant(metadata.tenant)).items
+            try Self.requireFree(metadata, .snapshot, among: others.map(\.metadata))
+        }
         snapshot.metadata = metadata
         snapshot.status.node = node.id
         snapshot.spec.deleting = false
@@ -173,7 +179,9 @@ struct DataRecovery: Sendable {
     }
 
     /// A removed image whose files have stayed for the trash returns untagged, since its name may be another's now.
-    private func requireImage(_ id: ImageID?, for tenant: String) async throws {
+    ///
+    /// - Parameter check: Refuses a restore that would fail after the image has returned.
+    private func requireImage(_ id: ImageID?, for tenant: String, after check: () async throws -> Void) async throws {
         guard let id, try await ifFound({ try await repositories.images.get(id) }) == nil else { return }
         guard try await !inventory.state().retained.contains("\(id)"), try await inventory.imagesOfTrash().contains(id),
             try await inventory.images.imagePaths()[id] != nil
@@ -182,10 +190,21 @@ struct DataRecovery: Sendable {
                 .conflict, "the image below its disk has no record",
                 remedy: "recover that first: covey trash restore image:\(id)")
         }
+        try await check()
         let note = try await node.pool.run { node.notes.read(.image, "\(id)") }
         let name = ImageName.untagged("\(id)")
         try await recoverImage(
             note, Metadata(id: id, name: name, tenant: tenant, labels: [:], createdAt: node.clock.now()))
+    }
+
+    private static func requireFree<Subject>(
+        _ metadata: Metadata<Subject>, _ kind: DataKind, among others: [Metadata<Subject>]
+    ) throws(CoveyError) {
+        let name: String = metadata.name
+        try Names.check(name, kind: kind.rawValue)
+        guard others.contains(where: { $0.name == name }) else { return }
+        throw CoveyError(
+            .conflict, "\(kind.rawValue) \(name) already exists", resource: ResourceReference(kind.rawValue, name))
     }
 
     private func requireUnused(by id: MachineID) async throws {

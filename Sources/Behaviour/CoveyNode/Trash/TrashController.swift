@@ -4,6 +4,7 @@ internal import CoveyStorage
 internal import CoveySystem
 internal import Glibc
 internal import Logging
+internal import Synchronization
 
 /// Lists, expires, purges and restores the entries of the ``Trash``.
 final class TrashController: Sendable {
@@ -13,6 +14,8 @@ final class TrashController: Sendable {
     private let recovery: DataRecovery
     /// Nothing may be removed while it is restored.
     private let turns = Turns<String>()
+    /// The entries that are gone, and may have been the last to need the files of a deleted image.
+    private let departed: Mutex<[TrashEntry]> = Mutex([])
     private var node: NodeContext { recovery.inventory.node }
 
     init(_ recovery: DataRecovery) { self.recovery = recovery }
@@ -59,12 +62,14 @@ final class TrashController: Sendable {
 
     /// Errors: ``ErrorCode/notFound``.
     func purge(_ id: String) async throws {
-        let entry = try await with(id) { entry in
+        try await with(id) { entry in
             try await node.gate.discard(.directory(entry.path), because: .requested)
-            return entry
+            departed.withLock { $0.append(entry) }
         }
-        try await recovery.layers.collect()
-        try await recovery.inventory.release(imageOf: entry)
+        do { try await releaseDeparted() } catch {
+            node.gate.trash.additions.continuation.yield()
+            throw error
+        }
     }
 
     /// See ``NodeAgent/recover(_:as:in:)``.
@@ -100,13 +105,26 @@ final class TrashController: Sendable {
             }
             try await turns.run(entry.id) {
                 guard fileExists(entry.path) else { return }
-                if cause == .time { return try await node.gate.discard(.directory(entry.path), because: .evicted) }
-                try await node.gate.evict(entry, because: trash.policy.explain(cause))
+                if cause == .time {
+                    try await node.gate.discard(.directory(entry.path), because: .evicted)
+                } else {
+                    try await node.gate.evict(entry, because: trash.policy.explain(cause))
+                }
+                departed.withLock { $0.append(entry) }
             }
         }
-        if !due.isEmpty { try await recovery.layers.collect() }
-        for (entry, _) in due { try await recovery.inventory.release(imageOf: entry) }
+        try await releaseDeparted()
         return hasMore || isBusy
+    }
+
+    /// Frees the layers and images that only departed entries needed. After a failure, the next call repeats it.
+    private func releaseDeparted() async throws {
+        let entries: [TrashEntry] = departed.withLock { $0 }
+        guard !entries.isEmpty else { return }
+        try await recovery.layers.collect()
+        for entry in entries { try await recovery.inventory.release(imageOf: entry) }
+        let released: Set<String> = Set(entries.map(\.path))
+        departed.withLock { $0.removeAll { released.contains($0.path) } }
     }
 
     /// A resource would create its tenant again, without the quota that this had.
