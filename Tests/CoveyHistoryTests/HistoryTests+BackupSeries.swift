@@ -67,6 +67,22 @@ extension HistoryTests {
         }
     }
 
+    @Test("a restore into a service is refused if its volume is at another path, where it would keep newer data")
+    func restoreAtOtherPath() async throws {
+        try await Scenario.with { scenario in
+            for name in ["old", "log"] { try await scenario.covey("volume create \(name) --size 16M") }
+            try await scenario.covey("vm create --name was \(Scenario.size) --volume old:/old --volume log:/log img")
+            let backup = try await scenario.covey("backup create was").split(separator: "\n")[0]
+            try await scenario.covey(
+                "service create --name db --min-ready 2s \(Scenario.size) --volume data:/data --volume logs:/log img")
+            try await scenario.write("newer", to: scenario.writer(of: "db-data-1"))
+            let refusal = try await scenario.covey("backup restore \(backup) --service db", exits: 4)
+            #expect(refusal.contains("/old"))
+            #expect(try await scenario.read(scenario.writer(of: "db-data-1")) == "newer")
+            #expect(try await scenario.trash().isEmpty)
+        }
+    }
+
     @Test("a stopped VM is backed up again when its backup is removed, or its store is replaced")
     func backupsOfStopped() async throws {
         try await Scenario.with { scenario in

@@ -123,6 +123,10 @@ struct CopyTests {
         _ = try await sh(host, box, "mkdir -m 777 /open")
         try await host.succeed("cp", "--user", "nobody", source, "\(box):/open")
         #expect(try await sh(host, box, "stat -c %U /open/too-large") == "nobody\n")
+        _ = try await sh(host, box, "mkdir /devices && mknod /devices/null c 1 3")
+        let partial = try await host.run("cp", "-a", "\(box):/devices", "\(host.folder)/exact")
+        #expect(partial.code == 1 && partial.error.contains("is a device"), "\(partial)")
+        try await host.succeed("cp", "\(box):/devices", "\(host.folder)/loose")
     }
 
     @Test(

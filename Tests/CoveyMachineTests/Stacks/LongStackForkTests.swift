@@ -20,6 +20,9 @@ struct LongStackForkTests {
     @Test("one command brings PostgreSQL's rows back after compose down -v, and after a copy's TTL")
     func undoCompose() async throws { try await run("undo.Compose") }
 
+    @Test("a tenant's token is enough for both")
+    func undoComposeWithToken() async throws { try await run("undo.ComposeWithToken") }
+
     @Test("one command with a tenant's token undoes the restore of a wrong backup, and volume rm")
     func undoTenant() async throws { try await run("undo.Tenant") }
 

@@ -1,5 +1,6 @@
 """Mistakes with a real PostgreSQL that one command undoes. The environment is that of forks.py."""
 
+import contextlib
 import json
 import os
 import unittest
@@ -14,16 +15,27 @@ def trashed():
     return [entry["resource"] for entry in read("trash ls")["items"]]
 
 
+def with_token(tenant):
+    token = run("covey", "token", "create", "ci", "--tenant", tenant, "--role", "admin")
+    return mock.patch.dict(os.environ, COVEY_HOST="https://192.0.2.1:7443", COVEY_TOKEN=token)
+
+
 class Compose(forks.Shop):
     compose = forks.Compose.compose
     create = forks.Compose.create
     vm = forks.Compose.vm
 
+    def undoer(self):
+        """Who repairs the mistakes."""
+        return contextlib.nullcontext()
+
     def test(self):
+        undoer = self.undoer()
         count = int(fetch(PORT, "/order"))
         self.compose("down -v")
-        self.assertEqual(trashed(), ["volume shop_data"])
-        covey("trash restore --stack shop")
+        with undoer:
+            self.assertEqual(trashed(), ["volume shop_data"])
+            covey("trash restore --stack shop")
         self.compose("up -d")
         self.assertEqual(eventually(lambda: orders(PORT)), count)
 
@@ -31,11 +43,23 @@ class Compose(forks.Shop):
         rehearsed = int(fetch(port, "/order"))
         covey("stack set pr --ttl 1s")
         eventually(lambda: "pr" not in covey("stack ls -q").split())
-        volume = covey("trash restore --stack pr")
+        with undoer:
+            volume = covey("trash restore --stack pr")
         self.compose("down")
         create_database("reader", volume)
         self.assertEqual(query("reader", "select count(*) from orders"), str(rehearsed))
         covey("service rm reader")
+
+
+class ComposeWithToken(Compose):
+    def create(self):
+        covey("cluster init --advertise 192.0.2.1")
+        eventually(lambda: covey("image ls -q"))
+        super().create()
+
+    def undoer(self):
+        """Docker's API acts in the default tenant."""
+        return with_token("default")
 
 
 def create_database(name, volume):
@@ -62,8 +86,7 @@ class Tenant(unittest.TestCase):
             file.write("password")
         covey("tenant create team")
         covey(f"backup store add --tenant team safe {os.environ['CLUSTER']}/store --password-file {password}")
-        token = run("covey", "token", "create", "ci", "--tenant", "team", "--role", "admin")
-        self.enterContext(mock.patch.dict(os.environ, COVEY_HOST="https://192.0.2.1:7443", COVEY_TOKEN=token))
+        self.enterContext(with_token("team"))
 
         covey("volume create data --size 512M")
         create_database("db", "data")
