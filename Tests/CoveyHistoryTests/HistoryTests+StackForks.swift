@@ -322,9 +322,14 @@ extension HistoryTests {
             #expect(try await scenario.read(scenario.machine("db")) == "kept")
             _ = try await fallAsleep()
             try await scenario.covey("stack rm shop")
-            // Each of the two VMs woke for its stop.
+            for removal in ["--volumes", "--volumes --purge"] {
+                try await scenario.apply(file(200_000))
+                _ = try await fallAsleep()
+                try await scenario.covey("stack rm shop \(removal)")
+            }
+            // Each VM woke for its stop, unless its volume was purged.
             let events = try await scenario.covey("events --reason stopped").split(separator: "\n")
-            #expect(events.count { $0.contains("db") && !$0.contains("suspended") } == 2, "\(events)")
+            #expect(events.count { $0.contains("db") && !$0.contains("suspended") } == 3, "\(events)")
         }
     }
 

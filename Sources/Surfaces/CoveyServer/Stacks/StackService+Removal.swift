@@ -38,7 +38,8 @@ extension StackService {
             try await check.require(or: "add --purge")
         }
         // A program may write what it has in memory only when it is stopped.
-        for machine in belongings.machines where !removed.isSuperset(of: machine.spec.volumeIDs) {
+        let purged: Set<VolumeID> = request.purge ? removed : []
+        for machine in belongings.machines where !purged.isSuperset(of: machine.spec.volumeIDs) {
             _ = try await ifFound { try await context.awake(machine) }
         }
         try await stacks.requestRemoval(
