@@ -34,6 +34,9 @@ def removals(daemon: Daemon, rounds: int, _: str) -> list[Figure]:
         daemon.run("snapshot", "create", "web", "early", limit=120)
         measure("rm-snapshot", "snapshot rm early")
         measure("rm-vm", "vm rm -f web")
-        daemon.run("apply", "-f", str(file), limit=120)
-        measure("rm-stack", "stack rm shop --volumes")
+        for name, option in (("without-volumes", ""), ("with-volumes", "--volumes")):
+            daemon.run("apply", "-f", str(file), limit=120)
+            # A command that has not begun yet stops sooner.
+            daemon.run("exec", "db", "--", "sh", "-c", "until pidof sleep; do usleep 10000; done", limit=120)
+            measure(f"rm-stack.{name}", f"stack rm shop {option}")
     return [alone(name, values, "ms") for name, values in times.items()]
