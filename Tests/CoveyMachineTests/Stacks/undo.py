@@ -54,7 +54,7 @@ class Compose(forks.Shop):
 class ComposeWithToken(Compose):
     def create(self):
         covey("cluster init --advertise 192.0.2.1")
-        eventually(lambda: covey("image ls -q"))
+        eventually(lambda: covey("tenant set default --allow all"))
         super().create()
 
     def undoer(self):
