@@ -123,6 +123,11 @@ struct TrashCheck {
         on hosts: Set<String>, _ files: HostFiles, listed: [Leak], evictions: [String], at now: Timestamp,
         keptFor time: Duration
     ) throws(Violation) {
+        // A host that was away when the record went has its disk in quarantine, which never expires.
+        owed.removeAll { subject in
+            files.has(subject.id, under: "\(subject.host)/")
+                && listed.contains { $0.node == subject.host && $0.expiresAt == nil && $0.id.contains(subject.id) }
+        }
         // A check that waits for an entry must not outwait it.
         owed.removeAll { subject in
             (subject.missedAt ?? now) >= subject.seenAt.advanced(by: time)
