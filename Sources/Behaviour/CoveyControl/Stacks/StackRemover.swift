@@ -32,8 +32,7 @@ struct StackRemover: Sendable {
                     wait = min(wait, Self.longestWait)
                 }
             }
-            try await repositories.stacks.waitForChange(
-                after: listing.revision, until: clock.elapsed() + wait, clock: clock)
+            try await repositories.stacks.waitForRemovals(in: listing, until: clock.elapsed() + wait, clock: clock)
         }
     }
 

@@ -26,6 +26,8 @@ package enum StackRemovalProgress: Sendable {
 extension Stacks {
     /// How long a volume that the trash has refused is left alone.
     package static let removalRetry = Duration.seconds(60)
+    /// Each costs a watch. The others are found by polling.
+    private static let watchedMembers: Int = 16
 
     /// What a stack has created. What its file only names, and what its VMs only mount, is not among it.
     package func belongings(of name: String, in tenant: Tenant) async throws -> StackBelongings {
@@ -116,6 +118,19 @@ extension Stacks {
             }
         }
         return isRemoved ? .done : .underWay
+    }
+
+    /// Waits until a stack's record changes after a listing, or a record that one of its removals waits for.
+    package func waitForRemovals(in listing: Listing<StackRecord>, until time: Duration, clock: StoreClock) async throws
+    {
+        let members: [StoreKey] = listing.items.flatMap { (record: StackRecord) -> [StoreKey] in
+            guard let removal = record.spec.removal, removal.obstacle == nil else { return [] }
+            let tenant: String = record.metadata.tenant
+            return removal.machines.sorted().map { KeySpace.spec(tenant, $0) }
+                + removal.volumes.sorted().map { KeySpace.spec(tenant, $0) }
+        }
+        let watched: [StoreKey] = [KeySpace.resources(.stack, nil)] + members.prefix(Self.watchedMembers)
+        try await core.store.changed(watched, after: listing.revision, until: time, clock: clock)
     }
 
     /// Stores why a removal waits, and returns whether it does.
