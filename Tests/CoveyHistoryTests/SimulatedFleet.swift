@@ -277,6 +277,11 @@ final class SimulatedFleet: Fleet {
         try check("mount", node.root) { covey_mount("tmpfs", node.root, "tmpfs", COVEY_MOUNT_REMOUNT, option) }
     }
 
+    /// Makes every start of a VMM fail on a host.
+    func failLaunches(on host: String) throws {
+        try node(host).machine.fail("launch", with: CoveyError(.failure, "the VMM cannot start"))
+    }
+
     /// Makes every round of a running VM's replication fail on a host.
     func failCaptures(on host: String) throws {
         try node(host).machine.fail("capture", with: CoveyError(.failure, "the VMM cannot capture its disks"))

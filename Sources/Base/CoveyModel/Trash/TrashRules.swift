@@ -26,6 +26,21 @@ extension VirtualMachine {
 
     /// Whether it is being deleted, and leaves its root disk in the trash.
     package var leavesTrash: Bool { spec.deleting && leavesTrash(because: DeletionReason(stored: spec.deletionReason)) }
+
+    /// Whether it is suspended over a disk that outlives its deletion, so that it has to run again for a clean stop.
+    package func needsResume(toEnd reason: DeletionReason) -> Bool {
+        guard status.suspended != nil || spec.isAsleep, spec.hold == nil, !spec.deleting, !spec.isProtected else {
+            return false
+        }
+        return leavesTrash(because: reason) || spec.writableVolumes.contains { !$0.anonymous || !isScratch }
+    }
+}
+
+extension MachineSpec {
+    /// Requests the run of ``VirtualMachine/needsResume(toEnd:)``, unless something else is wanted of it by now.
+    package mutating func resumeForStop() {
+        if wanted == .stopped, hold == nil, !deleting { wantStart(cold: false) }
+    }
 }
 
 extension Volume {

@@ -77,7 +77,7 @@ struct MachineReplacement: Sendable {
             of: old, labels: successor.metadata.labels, spec: spec, node: routing.boundAtOnce, ttl: ttl,
             requestID: requestID)
         let revision = Revision(old.metadata.revision)
-        let expected = try await context.wake(old, at: revision) ?? revision
+        let expected = try await context.resume(old, toEnd: .replaced, at: revision) ?? revision
         if let deletion = try await repositories.successors.begin(stored, expected: expected) {
             try await context.finish(deletion, within: Self.deletionLimit + old.spec.stopTimeout)
         }

@@ -7,17 +7,37 @@ extension ServiceContext {
     /// not come back, the verb meets it as it is.
     func awake(_ machine: VirtualMachine) async throws -> VirtualMachine {
         guard machine.isDormant, machine.spec.sleeps || machine.spec.wanted == .running else { return machine }
-        let woken = try await requestWake(of: machine, at: nil)
+        return try await waitForWake(of: requestWake(of: machine, at: nil))
+    }
+
+    /// Has a sleeping or suspended VM run again before its deletion, if a disk outlives that. A program may write what
+    /// it has in memory only when it is stopped. Returns the revision to expect afterwards.
+    @discardableResult
+    func resume(_ machine: VirtualMachine, toEnd reason: DeletionReason, at expected: Revision? = nil) async throws
+        -> Revision?
+    {
+        guard machine.needsResume(toEnd: reason), let node = machine.status.node,
+            try await silent(among: [node]).isEmpty
+        else { return expected }
+        let woken: VirtualMachine = try await repositories.machines.updateSpec(machine.metadata.id, expected: expected)
+        { $0.resumeForStop() }.machine
+        let running: VirtualMachine = try await waitForWake(of: woken)
+        // Its node starts a TTL that was paused.
+        return expected.map { _ in Revision((machine.spec.pendingTTL == nil ? woken : running).metadata.revision) }
+    }
+
+    private func waitForWake(of woken: VirtualMachine) async throws -> VirtualMachine {
         do {
-            return try await withWorkDeadline(.seconds(20), "waking vm \(machine.metadata.name)") {
+            return try await withWorkDeadline(.seconds(20), "waking vm \(woken.metadata.name)") {
                 try await self.wait(for: woken) { now in
                     guard now.spec.wanted == .running else { return true }
                     guard now.status.observedStart >= now.spec.startRequest else { return false }
-                    return now.status.phase == .failed || now.status.suspended == nil && now.isReady
+                    return now.status.phase == .failed
+                        || now.status.suspended == nil && (now.isReady || now.status.phase == .stopped)
                 }
             }
         } catch let error as CoveyError where error.code == .deadline {
-            return try await repositories.machines.get(machine.metadata.id)
+            return try await repositories.machines.get(woken.metadata.id)
         }
     }
 

@@ -196,7 +196,20 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
             check.add(rootDiskOf: machine)
             try await check.require(or: "add --purge")
         }
+        if machine.needsResume(toEnd: reason) {
+            // A caller that leaves must not leave it running.
+            return try await Caller.evenIfLeft { [self] in
+                try await context.resume(machine, toEnd: reason)
+                return try await markDeleted(machine, because: reason, request)
+            }
+        }
         if request.graceful, !machine.spec.isProtected { _ = try await context.awake(machine) }
+        return try await markDeleted(machine, because: reason, request)
+    }
+
+    private func markDeleted(
+        _ machine: VirtualMachine, because reason: DeletionReason, _ request: Covey_V1_DeleteVirtualMachineRequest
+    ) async throws -> Covey_V1_VirtualMachineMutation {
         let changed = try await context.repositories.machines.updateSpec(
             machine.metadata.id, requestID: context.requestID(request.requestID), kind: .deleteMachine
         ) { spec in

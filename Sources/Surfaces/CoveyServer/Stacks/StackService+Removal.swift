@@ -37,17 +37,29 @@ extension StackService {
             for volume in belongings.volumes where volume.leavesTrash(because: .requested) { check.add(volume) }
             try await check.require(or: "add --purge")
         }
-        // A program may write what it has in memory only when it is stopped.
-        let purged: Set<VolumeID> = request.purge ? removed : []
-        for machine in belongings.machines where !purged.isSuperset(of: machine.spec.volumeIDs) {
-            _ = try await ifFound { try await context.awake(machine) }
+        // A caller that leaves must not leave suspended members running.
+        try await Caller.evenIfLeft { [self, belongings] in
+            try await resume(belongings, purging: request.purge ? removed : [])
+            try await stacks.requestRemoval(
+                of: name, in: tenant, with: belongings, because: .requested, disposal: Disposal(purge: request.purge))
         }
-        try await stacks.requestRemoval(
-            of: name, in: tenant, with: belongings, because: .requested, disposal: Disposal(purge: request.purge))
         try await context.waitForRemoval(ofStack: name, in: tenant)
         var notes = Self.strangers(among: members, belongings, withVolumes: request.volumes)
         notes += try await outcomes(of: belongings.volumes, removedWith: name, in: tenant)
         return .with { $0.notes = notes }
+    }
+
+    /// Has the suspended members run again whose disks stay, unless a protection will refuse the removal.
+    private func resume(_ belongings: StackBelongings, purging purged: Set<VolumeID>) async throws {
+        let isProtected: Bool =
+            belongings.machines.contains(where: \.spec.isProtected)
+            || belongings.volumes.contains(where: \.spec.protected)
+        guard !isProtected else { return }
+        try await withThrowingDiscardingTaskGroup { [context] group in
+            for machine in belongings.machines where !purged.isSuperset(of: machine.spec.volumeIDs) {
+                group.addTask { _ = try await ifFound { try await context.resume(machine, toEnd: .requested) } }
+            }
+        }
     }
 
     /// A note for each member that stays because the stack has not created it.
