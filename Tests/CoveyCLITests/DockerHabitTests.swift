@@ -190,6 +190,7 @@ import Testing
             isUnused { $0.status.phase = .running }, isUnused { $0.spec.protected = true },
             isUnused { $0.spec.restart = .always }, isUnused { $0.spec.startRequest += 1 },
             isUnused { $0.spec.startAtBoot = true }, isUnused { $0.metadata.labels[WorkspaceNames.Label.name] = "w" },
+            isUnused { $0.metadata.labels["covey.stack"] = "shop" },
         ]
         let unused = [isUnused { _ in }, isUnused { $0.status.phase = .failed }]
         #expect(!needed.contains(true) && unused == [true, true])

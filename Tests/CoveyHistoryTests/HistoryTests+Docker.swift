@@ -27,4 +27,32 @@ extension HistoryTests {
             #expect(try await scenario.trash().map(\.resource) == ["volume named"])
         }
     }
+
+    @Test("a prune leaves the volumes that a stack file or a backup schedule needs")
+    func prunedVolumes() async throws {
+        let file = """
+            stack: shop
+            volumes:
+              declared: { size: 16M }
+            machines:
+              web: { image: img, memory: 128M, disk: 32M }
+            """
+        try await Scenario.with(networks: true) { scenario in
+            let fleet = try scenario.simulated
+            for name in ["declared", "saved", "unused"] {
+                let volume = #"{"Name": "\#(name)", "DriverOpts": {"size": "16M"}}"#
+                try await fleet.docker("POST", "/volumes/create", volume, on: "a")
+            }
+            try await scenario.apply(file)
+            try await scenario.covey("vm create --name db \(Scenario.size) --volume saved:/data img")
+            try await scenario.covey("backup schedule db --every 1h --keep 1")
+            try await scenario.covey("vm rm -f db")
+            try await scenario.covey("volume create copy --size 16M --label covey.anonymous=")
+            #expect(try await !fleet.docker("GET", "/volumes", on: "a").contains("copy"))
+
+            try await fleet.docker("POST", "/volumes/prune?filters=%7B%22all%22:%5B%22true%22%5D%7D", on: "a")
+            #expect(try await scenario.records.volumes.map(\.metadata.name).sorted() == ["copy", "declared", "saved"])
+            for name in ["declared", "saved"] { try await fleet.docker("DELETE", "/volumes/\(name)", on: "a") }
+        }
+    }
 }

@@ -54,10 +54,10 @@ enum VolumeRoutes {
         let takesNamed = try filters.flag("all") == true
         var deleted: [Volume] = []
         for volume in try await call.volumes()
-        where (takesNamed || volume.isAnonymous) && !volume.isCopyOfNamed
+        where (takesNamed || volume.isAnonymous)
             && filters.allows(labels: volume.metadata.clientLabels, created: volume.metadata.createdAt)
         {
-            if try await pruning({ try await call.delete(volume) }) {
+            if try await pruning({ try await call.delete(volume, isPruned: true) }) {
                 deleted.append(volume)
             }
         }
@@ -89,9 +89,11 @@ extension Volume {
 }
 
 extension Call {
-    /// Covey's own named volumes can be mounted by name, but are left out here: scripts delete what is listed.
+    /// Covey's own named volumes and their copies can be mounted by name, but are left out: scripts delete what is listed.
     func volumes() async throws -> [Volume] {
-        try await client.volumes.list().filter { ($0.metadata.isDockers || $0.isAnonymous) && !$0.spec.deleting }
+        try await client.volumes.list().filter {
+            ($0.metadata.isDockers || $0.isAnonymous && !$0.isCopyOfNamed) && !$0.spec.deleting
+        }
     }
 
     func volume(_ name: String) async throws -> Volume {
@@ -102,7 +104,7 @@ extension Call {
     }
 
     /// The store knows the users of a volume, unless that stands for a host directory.
-    func delete(_ volume: Volume) async throws {
+    func delete(_ volume: Volume, isPruned: Bool = false) async throws {
         let name = volume.metadata.name
         if volume.metadata.labels[Volume.binderLabel] != nil,
             let user = try await containers().first(where: { $0.boundVolumes.values.contains(name) })
@@ -111,7 +113,7 @@ extension Call {
                 .conflict, "volume \(name) is in use by \(user.name)", remedy: "remove that container first")
         }
         // Docker's clients have no way to ask for a purge.
-        try await complete(client.volumes.delete("\(volume.metadata.id)", .keepIfPossible))
+        try await complete(client.volumes.delete("\(volume.metadata.id)", .keepIfPossible, isPruned: isPruned))
     }
 
     /// The volume of a name, which is created if it is missing.

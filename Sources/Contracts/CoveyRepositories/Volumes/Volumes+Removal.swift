@@ -6,10 +6,12 @@ extension Volumes {
     /// - Parameters:
     ///   - reason: Services do not count for a volume that a restore replaces or takes back, since they find theirs by name.
     ///   - stack: The stack that is removed with it. Only a user who names the volume overrides another stack's file.
+    ///   - isPruned: Whether no user has named it or its stack, so that backup schedules count too.
     ///   - machine: A VM that is about to give it up.
     /// - Throws: ``ErrorCode/conflict``, which names the first that does.
     package func checkUnneeded(
-        _ volume: Volume, because reason: DeletionReason, by stack: String? = nil, but machine: MachineID? = nil
+        _ volume: Volume, because reason: DeletionReason, by stack: String? = nil, isPruned: Bool = false,
+        but machine: MachineID? = nil
     ) async throws {
         let id = volume.metadata.id
         let name = volume.metadata.name
@@ -29,20 +31,29 @@ extension Volumes {
                 name, "is used by vm \(user)", "remove it there first: covey vm set \(user) --no-volume \(name)")
         }
         try volume.spec.checkReleased(name, but: machine)
-        guard let stack, reason != .failedCreation, reason != .replaced else { return }
+        guard stack != nil || isPruned, reason != .failedCreation, reason != .replaced else { return }
+        let remedy: String = "covey volume rm \(name)"
+        if isPruned, volume.status.backups != nil { throw Self.needed(name, "has a backup schedule", remedy) }
         for other in try await Stacks(core: core).list(tenant).items
-        where other.metadata.name != stack && other.spec.removal == nil && other.spec.declaration.volumes.contains(name)
-        { throw Self.needed(name, "is declared by stack \(other.metadata.name)", "covey volume rm \(name)") }
+        where other.metadata.name != stack && other.spec.removal == nil {
+            let owner: String = other.metadata.name
+            if other.spec.declaration.volumes.contains(name) {
+                throw Self.needed(name, "is declared by stack \(owner)", remedy)
+            }
+            if isPruned, other.spec.backups != nil, volume.metadata.labels.stackName == owner {
+                throw Self.needed(name, "is in the backup schedule of stack \(owner)", remedy)
+            }
+        }
     }
 
     /// Marks a volume as to be deleted, with its operation, in one transaction.
-    /// Errors: those of ``checkUnneeded(_:because:by:but:)``.
+    /// Errors: those of ``checkUnneeded(_:because:by:isPruned:but:)``.
     package func requestRemoval(
         _ id: VolumeID, because reason: DeletionReason = .requested, disposal: Disposal = .keep,
-        by stack: String? = nil, node: NodeID, requestID: String
+        by stack: String? = nil, isPruned: Bool = false, node: NodeID, requestID: String
     ) async throws -> (volume: Volume, operation: Operation) {
         if let volume = try await ifFound({ try await get(id) }), !volume.spec.deleting {
-            try await checkUnneeded(volume, because: reason, by: stack)
+            try await checkUnneeded(volume, because: reason, by: stack, isPruned: isPruned)
         }
         return try await request(.deleteVolume, on: id, node: node, requestID: requestID) { name, spec in
             try spec.checkReleased(name, but: nil)
@@ -75,7 +86,7 @@ extension Volumes {
 }
 
 extension VolumeSpec {
-    /// The part of ``Volumes/checkUnneeded(_:because:by:but:)`` that the volume's own record answers.
+    /// The part of ``Volumes/checkUnneeded(_:because:by:isPruned:but:)`` that the volume's own record answers.
     fileprivate func checkReleased(_ name: String, but machine: MachineID?) throws(CoveyError) {
         try checkUnprotected(name)
         guard let user = attachments.first(where: { $0.machine != machine })?.name else { return }

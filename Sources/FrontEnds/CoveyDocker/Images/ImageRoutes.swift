@@ -84,14 +84,17 @@ enum ImageRoutes {
         for image in try await call.images() where filters.allows(labels: image.labels, created: image.created) {
             // An image without layers was made with Covey's own verbs, and cannot be pulled or built again.
             guard image.isDangling || takesNamed && image.record.status.origin != nil,
-                !image.records.contains(where: { used.contains($0.metadata.id) || $0.status.shared }),
-                try await pruning({
-                    for record in image.records {
-                        try await call.complete(call.client.images.delete("\(record.metadata.id)"))
-                    }
-                })
+                !image.records.contains(where: { used.contains($0.metadata.id) || $0.status.shared })
             else { continue }
-            report += image.tags.map { ["Untagged": $0] } + [["Deleted": image.id]]
+            // A snapshot, a service or a task may need one of its names.
+            let isDeleted: Bool = try await pruning {
+                for record in image.records {
+                    try await call.complete(call.client.images.delete("\(record.metadata.id)"))
+                    if let name = record.reference, name.digest == nil { report.append(["Untagged": name.familiar]) }
+                }
+            }
+            guard isDeleted else { continue }
+            report.append(["Deleted": image.id])
             freed += image.size
         }
         try await call.reply(fields: ["ImagesDeleted": report, "SpaceReclaimed": freed])

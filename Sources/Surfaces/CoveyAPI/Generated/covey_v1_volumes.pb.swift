@@ -532,6 +532,9 @@ package nonisolated struct Covey_V1_DeleteVolumeRequest: Sendable {
   /// Deletes it, with an event, if the trash cannot keep it.
   package var discard: Bool = false
 
+  /// No user has named it, so it also stays for a stack file that declares it, and for a backup schedule.
+  package var prune: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1576,7 +1579,7 @@ nonisolated extension Covey_V1_ListVolumesResponse: SwiftProtobuf.Message, Swift
 
 nonisolated extension Covey_V1_DeleteVolumeRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".DeleteVolumeRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}purge\0\u{1}discard\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}purge\0\u{1}discard\0\u{1}prune\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1589,6 +1592,7 @@ nonisolated extension Covey_V1_DeleteVolumeRequest: SwiftProtobuf.Message, Swift
       case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
       case 4: try { try decoder.decodeSingularBoolField(value: &self.purge) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.discard) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.prune) }()
       default: break
       }
     }
@@ -1610,6 +1614,9 @@ nonisolated extension Covey_V1_DeleteVolumeRequest: SwiftProtobuf.Message, Swift
     if self.discard != false {
       try visitor.visitSingularBoolField(value: self.discard, fieldNumber: 5)
     }
+    if self.prune != false {
+      try visitor.visitSingularBoolField(value: self.prune, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1619,6 +1626,7 @@ nonisolated extension Covey_V1_DeleteVolumeRequest: SwiftProtobuf.Message, Swift
     if lhs.name != rhs.name {return false}
     if lhs.purge != rhs.purge {return false}
     if lhs.discard != rhs.discard {return false}
+    if lhs.prune != rhs.prune {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

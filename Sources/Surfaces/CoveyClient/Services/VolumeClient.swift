@@ -44,9 +44,12 @@ package struct VolumeClient: ServiceClient {
     }
 
     /// Asks for a volume to be deleted.
-    package func delete(_ name: String, _ disposal: Disposal = .keep, requestID: String = CoveyClient.requestID())
-        async throws -> Mutation<Volume>
-    {
+    ///
+    /// - Parameter isPruned: Whether no user has named it, so that a stack file or a backup schedule keeps it.
+    package func delete(
+        _ name: String, _ disposal: Disposal = .keep, isPruned: Bool = false,
+        requestID: String = CoveyClient.requestID()
+    ) async throws -> Mutation<Volume> {
         try await client.deleting(name, id: \.subject.metadata.id) { reference in
             let request: Covey_V1_DeleteVolumeRequest = .with {
                 $0.tenant = tenant
@@ -54,6 +57,7 @@ package struct VolumeClient: ServiceClient {
                 $0.name = reference
                 $0.purge = disposal == .purge
                 $0.discard = disposal == .keepIfPossible
+                $0.prune = isPruned
             }
             return try mutation(try await rpc.delete(request, options: options))
         } readFirst: {

@@ -62,7 +62,7 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
         let volume = try await volume(request.tenant, request.name)
         let changed = try await context.repositories.volumes.requestRemoval(
             volume.metadata.id, disposal: Disposal(purge: request.purge, discard: request.discard),
-            node: context.settings.node, requestID: context.requestID(request.requestID))
+            isPruned: request.prune, node: context.settings.node, requestID: context.requestID(request.requestID))
         return mutation(changed.volume, changed.operation)
     }
 

@@ -8,7 +8,8 @@ struct VMPruneCommand: ClientVerb {
         commandName: "prune", abstract: "Delete all stopped and failed VMs with their disks.",
         discussion: """
             Volumes are kept. So are VMs that are protected, suspended, about to restart or set to start at boot, and \
-            those of pools and workspaces. It asks for confirmation, or needs -f.
+            those that a stack, a service, a pool, a workspace or a backup schedule needs. It asks for confirmation, \
+            or needs -f.
 
             Example: covey vm prune --dry-run
             """)
@@ -24,6 +25,7 @@ struct VMPruneCommand: ClientVerb {
         let spec = machine.spec
         guard machine.status.phase == .stopped || machine.status.phase == .failed else { return false }
         if spec.isProtected || spec.startAtBoot || spec.pool != nil || machine.willRunAgain { return false }
+        if machine.metadata.labels.stackName != nil || spec.service != nil || spec.backups != nil { return false }
         return machine.metadata.labels[WorkspaceNames.Label.name] == nil
     }
 
