@@ -225,8 +225,26 @@ extension HistoryTests {
             #expect(try await scenario.records.volumes.isEmpty)
             #expect(try await scenario.trashed == ["volume data", "volume up"])
             try await scenario.covey("quota set default --volumes 2")
+            #expect(try await scenario.covey("trash restore --stack shop --into other", exits: 2).contains("one entry"))
+            try await scenario.covey("trash restore --stack shop --replace --discard", exits: 2)
             #expect(try await scenario.covey("trash restore --stack shop") == "data\nup\n")
             #expect(try await scenario.read(volume: "data") == "rows")
+        }
+    }
+
+    @Test("what replaces one volume of a stack does not push the entry of the next out of the trash")
+    func stackIsHeld() async throws {
+        try await Scenario.with { scenario in
+            try await scenario.apply(shop)
+            try await scenario.write("pictures", to: scenario.machine("web"))
+            try await scenario.covey("stack rm shop --volumes")
+            try await scenario.apply(shop)
+            try await scenario.covey("stack rm shop")
+            try await scenario.covey("trash restore data --replace")
+            try await scenario.fleet.apply(.crowdDisk, to: "a")
+            try await scenario.until("the rest is evicted") { _ in try await scenario.trashed.count < 2 }
+            try await scenario.covey("trash restore up --replace --discard")
+            #expect(try await scenario.read(volume: "up") == "pictures")
         }
     }
 

@@ -143,6 +143,25 @@ private struct Database: Sendable {
         }
     }
 
+    @Test("the node refuses a revert whose disks its trash cannot keep any more, unless it may discard them")
+    func crowded() async throws {
+        try await Database.with { db in
+            let snapshot = try await db.take()
+            try await db.stop()
+            await db.rig.kill()
+            try db.rig.start(diskLeft: { .gibibytes(1) })
+            let error = try await db.rig.wait(db.revert(to: snapshot)).status.error
+            #expect(error?.remedy?.contains("--discard") == true, "\(error as Any)")
+            #expect(try db.read() == ["new", "new"])
+
+            try await db.rig.complete(
+                db.records.snapshots.restore(
+                    snapshot.metadata.id, overwritesVolumes: true, disposal: .keepIfPossible, requestID: "discard"
+                ).operation)
+            #expect(try db.read() == ["old", "old"])
+        }
+    }
+
     @Test("the copies count against the storage quota until the snapshot is deleted")
     func charged() async throws {
         try await Database.with { db in

@@ -13,17 +13,28 @@ struct TrashPolicyTests {
     {
         TrashPolicy.Item(
             path: "\(tenant)\(age)", tenant: tenant, rank: rank, at: now.advanced(by: .seconds(-age)),
-            size: ByteCount(gibibytes << 30))
+            size: ByteCount(gibibytes << 30), isVolume: rank == .volume)
     }
 
     private func evicted(_ items: [TrashPolicy.Item], free: Int64 = 1000) -> [String] {
-        policy.evictions(among: items, free: ByteCount(free << 30), at: now).map(\.item.path).sorted()
+        policy.evictions(among: items, free: .shared(ByteCount(free << 30)), at: now).map(\.item.path).sorted()
     }
 
     private func obstacle(
         _ new: [TrashPolicy.Item], beside items: [TrashPolicy.Item] = [], isTimer: Bool = false, free: Int64 = 1000
     ) -> String {
-        policy.obstacle(to: new, beside: items, sparesVolumes: isTimer, free: ByteCount(free << 30), at: now) ?? ""
+        policy.obstacle(to: new, beside: items, sparesVolumes: isTimer, free: .shared(ByteCount(free << 30)), at: now)
+            ?? ""
+    }
+
+    @Test("a file system that is short of space loses only its own entries")
+    func twoFileSystems() {
+        let items = [item("a", 1, 1), item("a", 2, 1, .rootDisk)]
+        func evicted(volumes: ByteCount, others: ByteCount) -> [String] {
+            policy.evictions(among: items, free: .apart(volumes: volumes, others: others), at: now).map(\.item.path)
+        }
+        #expect(evicted(volumes: .gibibytes(50), others: ByteCount(0)) == ["a2"])
+        #expect(evicted(volumes: ByteCount(0), others: .gibibytes(50)) == ["a1"])
     }
 
     @Test("an entry stays for its time")

@@ -47,6 +47,8 @@ package struct MachineOrigin: Hashable, Codable, Sendable {
     package var template: TemplateID
     /// The addresses of the stack that it was forked with, whose connections continue; nil if it was forked alone.
     package var peers: [IPAddress]?
+    /// What may happen to the disks that a revert replaces; nil is ``Disposal/keepIfPossible``.
+    package var disposal: Disposal?
 
     /// Names a machine at a moment.
     package init(machine: MachineID, name: String, template: TemplateID) {

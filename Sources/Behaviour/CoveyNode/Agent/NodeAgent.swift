@@ -59,7 +59,7 @@ package final class NodeAgent: Sendable {
         volumes = VolumeController(
             node, records: repositories.volumes, operations: repositories.operations, transfer: volumeTransfer,
             library: host.volumes, paused: services.pausedSources, replicas: services.incoming.volumes,
-            progress: progress)
+            progress: progress, disk: services.disk)
         snapshots = SnapshotController(
             node, records: repositories.snapshots, operations: repositories.operations, machines: services.machines,
             files: services.snapshotFiles, recorder: services.recorder)

@@ -37,9 +37,10 @@ struct VolumeRevert: Sendable {
         var kept: [String] = []
         do {
             try await snapshots.verify(snapshot, diskOver: image)
+            if !snapshot.status.volumes.isEmpty { try await stage(snapshot) }
             kept = try await keepInTrash(machine, before: snapshot)
             if snapshot.status.volumes.isEmpty { return }
-            try await stage(snapshot)
+            try await commit(snapshot.metadata.id)
         } catch let error where !error.stopsWorker {
             let problem = CoveyError.wrapping(error)
             if problem.isOutage { throw problem }
@@ -96,6 +97,9 @@ struct VolumeRevert: Sendable {
             }
         }
         try vm.faults.reach("revert.staged")
+    }
+
+    private func commit(_ id: SnapshotID) async throws {
         try await vm.pool.run {
             try syncFolder(directory)
             try syncFolder(parentFolder(directory))

@@ -108,13 +108,9 @@ struct DeletionGate: Sendable {
     /// Removes an entry of the trash before its time, with an event.
     func evict(_ entry: TrashEntry, because cause: String) async throws {
         let message = "\(entry.id) has left the trash before its time, since \(cause)"
-        func report() async throws {
-            try await intake.report(message, entry.kind, entry.subject, entry.record?.note, at: entry.path)
-        }
-        // On a full disk, the event may fit only afterwards.
-        let isReported = (try? await report()) != nil
+        try await intake.losses.report(
+            message, entry.kind, entry.subject, entry.record?.note, at: entry.path, isUrgent: true)
         try await delete(.directory(entry.path))
-        if !isReported { try await report() }
     }
 
     /// Removes something; idempotent. Layers that it leaves unused stay until ``DiskLayers/collect()``.

@@ -46,7 +46,7 @@ final class Trash: Sendable {
     func evictions() throws -> (due: [(entry: TrashEntry, cause: TrashPolicy.Cause)], hasMore: Bool) {
         try known.withLock { known in
             let items = try refresh(&known)
-            let due = policy.evictions(among: items, free: try diskLeft?(), at: clock.now())
+            let due = policy.evictions(among: items, free: try space(), at: clock.now())
             return (due.compactMap { item, cause in known[item.path].map { ($0, cause) } }, items.count > due.count)
         }
     }
@@ -120,7 +120,20 @@ final class Trash: Sendable {
         let items = try refresh(&known)
         return policy.obstacle(
             to: candidates.filter { known[$0.path] == nil }.map(\.item), beside: items, sparesVolumes: sparesVolumes,
-            free: try diskLeft.map { ByteCount(max(0, try $0().bytes - written.bytes)) }, at: clock.now())
+            free: try space(less: written), at: clock.now())
+    }
+
+    /// - Parameter written: What new volumes will take.
+    private func space(less written: ByteCount = ByteCount(0)) throws -> TrashPolicy.Space? {
+        guard let diskLeft else { return nil }
+        func rest(of free: ByteCount) -> ByteCount { ByteCount(max(0, free.bytes - written.bytes)) }
+        // The dot follows a directory that is a link.
+        let ofVolumes: String = "\(parentFolder(volumeDirectory))/."
+        let ofOthers: String = "\(parentFolder(layout.trash))/."
+        guard fileExists(ofVolumes), try FileIdentity(ofVolumes).device != FileIdentity(ofOthers).device else {
+            return .shared(rest(of: try diskLeft()))
+        }
+        return .apart(volumes: rest(of: try freeSpace(in: ofVolumes)), others: try freeSpace(in: ofOthers))
     }
 
     /// Reads only the entries that are new. Returns those that can expire.

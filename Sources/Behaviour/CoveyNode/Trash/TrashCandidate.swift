@@ -29,6 +29,7 @@ struct TrashCandidate: Sendable {
 
     var item: TrashPolicy.Item {
         TrashPolicy.Item(
-            path: path, tenant: record.note.tenant ?? "", rank: record.rank(kind), at: record.at, size: size)
+            path: path, tenant: record.note.tenant ?? "", rank: record.rank(kind), at: record.at, size: size,
+            isVolume: kind == .volume)
     }
 }

@@ -10,12 +10,16 @@ internal import Synchronization
 final class TrashController: Sendable {
     /// How often the free space is read while there are entries.
     private static let interval = Duration.seconds(5)
+    /// How long the restore of a stack's volume keeps its other entries from being pushed out by what it replaces.
+    private static let holdTime: Duration = .seconds(600)
 
     private let recovery: DataRecovery
     /// Nothing may be removed while it is restored.
     private let turns = Turns<String>()
     /// The entries that are gone, and may have been the last to need the files of a deleted image.
     private let departed: Mutex<[TrashEntry]> = Mutex([])
+    /// The uptimes until which entries are held, by their paths.
+    private let holds: Mutex<[String: Duration]> = Mutex([:])
     private var node: NodeContext { recovery.inventory.node }
 
     init(_ recovery: DataRecovery) { self.recovery = recovery }
@@ -54,7 +58,7 @@ final class TrashController: Sendable {
             leak.modifiedAt = entry.record?.at
             leak.expiresAt = entry.record?.at.advanced(by: node.settings.trashTime)
             leak.size = entry.size
-            leak.stack = entry.record?.note.labels?.stackName ?? entry.record?.stack
+            leak.stack = entry.stack
             leak.redundant = entry.record?.redundant == true
             return leak
         }
@@ -78,8 +82,31 @@ final class TrashController: Sendable {
             try await requireTenant(tenant ?? entry.record?.note.tenant.map { try Tenant($0) })
             let restored = try await restore(entry, as: name, in: tenant)
             try await node.gate.discard(.directory(entry.path), because: .installed)
+            // A volume that is to replace another returns under a spare name.
+            if restored.name != entry.record?.note.name { try await holdVolumes(beside: entry) }
             return restored
         }
+    }
+
+    /// A stack's volumes are restored one after the other, each from its newest entry.
+    private func holdVolumes(beside restored: TrashEntry) async throws {
+        guard restored.kind == .volume, let stack = restored.stack else { return }
+        let note: DataNote? = restored.record?.note
+        var newest: [String?: String] = [:]
+        for entry in try await node.trashEntries()
+        where entry.kind == .volume && entry.stack == stack && entry.record?.note.tenant == note?.tenant {
+            newest[entry.record?.note.name] = entry.path
+        }
+        newest[note?.name] = nil
+        let now: Duration = node.clock.uptime()
+        holds.withLock { [newest] holds in
+            holds = holds.filter { $0.value > now }
+            for path in newest.values { holds[path] = now + Self.holdTime }
+        }
+    }
+
+    private func isHeld(_ entry: TrashEntry) -> Bool {
+        holds.withLock { $0[entry.path] }.map { $0 > node.clock.uptime() } == true
     }
 
     private func paths() async throws -> [String] { try await node.pool.run { [node] in try node.gate.trash.paths() } }
@@ -99,7 +126,7 @@ final class TrashController: Sendable {
         let (due, hasMore) = try await node.pool.run { try trash.evictions() }
         var isBusy = false
         for (entry, cause) in due {
-            guard !turns.isTaken(entry.id) else {
+            guard !turns.isTaken(entry.id), cause == .time || !isHeld(entry) else {
                 isBusy = true
                 continue
             }
@@ -114,6 +141,7 @@ final class TrashController: Sendable {
             }
         }
         try await releaseDeparted()
+        try await node.gate.intake.losses.storeDelayed()
         return hasMore || isBusy
     }
 

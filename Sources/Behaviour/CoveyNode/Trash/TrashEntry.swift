@@ -41,11 +41,15 @@ struct TrashEntry: Sendable {
     let size: ByteCount
 
     var id: String { Self.id(at: path) }
+    /// The stack that it was part of.
+    var stack: String? { record?.note.labels?.stackName ?? record?.stack }
 
     /// Nil if it has no description.
     var item: TrashPolicy.Item? {
         record.map {
-            TrashPolicy.Item(path: path, tenant: $0.note.tenant ?? "", rank: $0.rank(kind), at: $0.at, size: size)
+            TrashPolicy.Item(
+                path: path, tenant: $0.note.tenant ?? "", rank: $0.rank(kind), at: $0.at, size: size,
+                isVolume: kind == .volume)
         }
     }
 
@@ -79,6 +83,7 @@ struct TrashEntry: Sendable {
 
 /// What tells whether two paths are one file.
 struct FileIdentity: Sendable {
+    let device: UInt64
     let inode: UInt64
     /// Whether the file has another name.
     let isShared: Bool
@@ -87,6 +92,7 @@ struct FileIdentity: Sendable {
     init(_ path: String) throws {
         var facts = stat()
         try check("lstat", path) { lstat(path, &facts) }
+        device = UInt64(facts.st_dev)
         inode = UInt64(facts.st_ino)
         isShared = facts.st_nlink > 1
     }

@@ -1,7 +1,6 @@
 internal import CoveyModel
 internal import CoveyRepositories
 internal import CoveySystem
-internal import Logging
 
 /// The trash cannot keep the data of a removal that may not delete it.
 struct TrashRefusal: Error {
@@ -10,22 +9,20 @@ struct TrashRefusal: Error {
 
 /// Describes data for the ``Trash``, and says what has become of it. Every message about the trash is written here.
 struct TrashIntake: Sendable {
+    let losses: LossReports
     private let node: NodeID
     private let trash: Trash
     private let notes: DataNotes
-    private let events: Events
     private let clock: NodeClock
     private let pool: BlockingPool
-    private let logger: Logger
 
     init(_ host: MachineHost, trash: Trash, notes: DataNotes) {
         node = host.node
         self.trash = trash
         self.notes = notes
-        events = host.repositories.events
+        losses = LossReports(host) { trash.additions.continuation.yield() }
         clock = host.clock
         pool = host.pool
-        logger = host.logger
     }
 
     /// Why the trash could not keep all of some data, for people; nil if it could.
@@ -75,10 +72,17 @@ struct TrashIntake: Sendable {
     }
 
     /// Keeps the disks that a revert is about to replace. Returns their entries' directories.
+    /// Errors: ``ErrorCode/exhausted`` if it cannot, and the revert may not discard them.
     func keep(_ machine: VirtualMachine, volumes: [VolumeID], because reason: String) async throws -> [String] {
         let candidates = try await pool.run {
             try volumes.compactMap { try volume($0, of: machine, because: reason) }
                 + [machine.isScratch ? nil : rootDisk(of: machine, because: reason)].compactMap(\.self)
+        }
+        if machine.spec.origin?.disposal == .keep,
+            let obstacle = try await pool.run({ try trash.obstacle(to: candidates) })
+        {
+            let what: String = "the disks of vm \(machine.metadata.name)"
+            throw CoveyError.trashCannotKeep(what, because: obstacle, or: "add --discard")
         }
         for candidate in candidates { _ = try await keep(candidate) }
         return candidates.map(\.path)
@@ -103,16 +107,6 @@ struct TrashIntake: Sendable {
         }
     }
 
-    /// Stores the event of data that the trash has not kept for its whole time.
-    func report(_ message: String, _ kind: DataKind, _ id: MachineID, _ note: DataNote?, at path: String) async throws {
-        let target = ResourceReference(kind.rawValue, note?.name ?? "\(id)")
-        logger.notice("data has left the trash early", metadata: ["resource": "\(target)", "reason": "\(message)"])
-        try await events.tell(
-            Happening(.trashEvicted, "\(kind.rawValue) \(target.name): \(message)", detail: path), about: target,
-            "\(id)",
-            note?.tenant.map { try Tenant($0) } ?? .standard)
-    }
-
     /// Returns what has become of the data; nil if there is none. Errors: ``TrashRefusal``.
     private func keep(
         _ candidate: TrashCandidate?, _ disposal: Disposal = .keepIfPossible, because reason: DeletionReason? = nil
@@ -130,12 +124,7 @@ struct TrashIntake: Sendable {
         }
         if disposal == .keep { throw TrashRefusal(error: .trashCannotKeep(what, because: obstacle, or: "add --purge")) }
         let loss = "deleted for good, since the trash cannot keep it: \(obstacle)"
-        do {
-            try await report("it is \(loss)", candidate.kind, candidate.subject, note, at: candidate.path)
-        } catch let error as CoveyError where !error.isOutage {
-            // A full disk may take no event until this removal has freed some of it.
-            logger.warning("cannot store an event", metadata: ["error": "\(error)"])
-        }
+        try await losses.report("it is \(loss)", candidate.kind, candidate.subject, note, at: candidate.path)
         return "\(what) is \(loss)"
     }
 

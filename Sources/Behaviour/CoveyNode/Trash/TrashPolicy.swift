@@ -11,6 +11,14 @@ struct TrashPolicy: Sendable {
         let rank: Rank
         let at: Timestamp
         let size: ByteCount
+        var isVolume: Bool = false
+    }
+
+    /// The free space on a node.
+    enum Space: Sendable {
+        case shared(ByteCount)
+        /// Its volumes have a file system of their own.
+        case apart(volumes: ByteCount, others: ByteCount)
     }
 
     enum Cause: Sendable { case time, limit, count, space }
@@ -24,8 +32,8 @@ struct TrashPolicy: Sendable {
     /// For each tenant.
     let limit: ByteCount
 
-    /// - Parameter free: The free space on the disk; nil if it is not known.
-    func evictions(among items: [Item], free: ByteCount?, at now: Timestamp) -> [(item: Item, cause: Cause)] {
+    /// - Parameter free: Nil if it is not known.
+    func evictions(among items: [Item], free: Space?, at now: Timestamp) -> [(item: Item, cause: Cause)] {
         var evicted: [(item: Item, cause: Cause)] = []
         var kept: [Item] = []
         var bytes: [String: Int64] = [:]
@@ -43,22 +51,31 @@ struct TrashPolicy: Sendable {
                 kept.append(item)
             }
         }
-        guard let free else { return evicted }
-        // The trash takes no more than it leaves, so that a copy of what it holds still fits.
-        var left = evicted.reduce(free.bytes) { $0 + $1.item.size.bytes }
-        var total = kept.reduce(0) { $0 + $1.size.bytes }
-        while left < max(Self.leastFree.bytes, total), let lowest = kept.popLast() {
-            evicted.append((lowest, .space))
-            left += lowest.size.bytes
-            total -= lowest.size.bytes
+        func excess(of free: ByteCount, where isThere: (Item) -> Bool) -> [(item: Item, cause: Cause)] {
+            var there: [Item] = kept.filter(isThere)
+            var excess: [(item: Item, cause: Cause)] = []
+            // The trash takes no more than it leaves, so that a copy of what it holds still fits.
+            var left: Int64 = evicted.map(\.item).filter(isThere).reduce(free.bytes) { $0 + $1.size.bytes }
+            var total: Int64 = there.reduce(0) { $0 + $1.size.bytes }
+            while left < max(Self.leastFree.bytes, total), let lowest = there.popLast() {
+                excess.append((lowest, .space))
+                left += lowest.size.bytes
+                total -= lowest.size.bytes
+            }
+            return excess
         }
-        return evicted
+        switch free {
+        case nil: return evicted
+        case .shared(let free): return evicted + excess(of: free) { _ in true }
+        case .apart(let volumes, let others):
+            return evicted + excess(of: others) { !$0.isVolume } + excess(of: volumes) { $0.isVolume }
+        }
     }
 
     /// Why `new` entries would not all stay, for people; nil if they would.
     ///
     /// - Parameter sparesVolumes: Whether they may not push out a volume either.
-    func obstacle(to new: [Item], beside items: [Item], sparesVolumes: Bool, free: ByteCount?, at now: Timestamp)
+    func obstacle(to new: [Item], beside items: [Item], sparesVolumes: Bool, free: Space?, at now: Timestamp)
         -> String?
     {
         let doomed = Set(evictions(among: items, free: free, at: now).map(\.item))

@@ -10,6 +10,7 @@ internal import Synchronization
 /// The record drives the work, so the next daemon resumes it. A completed volume is removed only if its record says so.
 final class VolumeController: Sendable {
     private let node: NodeContext
+    private let disk: DiskMonitor
     private let records: Volumes
     private let operations: Operations
     private let transfer: VolumeTransfer
@@ -22,9 +23,11 @@ final class VolumeController: Sendable {
 
     init(
         _ node: NodeContext, records: Volumes, operations: Operations, transfer: VolumeTransfer,
-        library: any VolumeLibrary, paused: PausedSources, replicas: VolumeCopies, progress: ProgressBoard
+        library: any VolumeLibrary, paused: PausedSources, replicas: VolumeCopies, progress: ProgressBoard,
+        disk: DiskMonitor
     ) {
         self.node = node
+        self.disk = disk
         self.records = records
         self.operations = operations
         self.transfer = transfer
@@ -32,7 +35,7 @@ final class VolumeController: Sendable {
         self.paused = paused
         self.replicas = replicas
         self.progress = progress
-        loop = ControllerLoop(node, isConcurrent: true, retryDelay: nil)
+        loop = ControllerLoop(node, isConcurrent: true)
     }
 
     /// Runs until it is cancelled. `changed` is called whenever the creation of a volume has ended.
@@ -257,6 +260,7 @@ final class VolumeController: Sendable {
     private func remove(_ volume: Volume) async throws {
         let id = volume.metadata.id
         let note: String?
+        try await disk.makeRoom(for: .deletion)
         do { note = try await node.gate.remove(volume) } catch let refusal as TrashRefusal {
             try await records.refuseRemoval(of: volume, because: refusal.error)
             return loop.enqueue(id)

@@ -96,11 +96,14 @@ package struct Snapshots: ResourceRepository {
 
     /// Puts a machine that stands still back to a snapshot of it, from which it goes on, in one transaction.
     ///
-    /// - Parameter overwritesVolumes: Whether the caller accepts that the snapshot's volumes are reverted too.
+    /// - Parameters:
+    ///   - overwritesVolumes: Whether the caller accepts that the snapshot's volumes are reverted too.
+    ///   - disposal: What may happen to the disks that are replaced.
     /// - Throws: ``ErrorCode/notFound`` where the machine is gone; ``ErrorCode/conflict`` where it does not stand still, or
     ///   the snapshot cannot be used.
     package func restore(
-        _ id: SnapshotID, cold: Bool = false, overwritesVolumes: Bool = false, requestID: String
+        _ id: SnapshotID, cold: Bool = false, overwritesVolumes: Bool = false, disposal: Disposal = .keep,
+        requestID: String
     ) async throws -> (machine: VirtualMachine, operation: Operation) {
         try Request.check(requestID)
         let kind = OperationKind.startMachine
@@ -140,6 +143,7 @@ package struct Snapshots: ResourceRepository {
             }
             loaded.record.spec.origin = MachineOrigin(
                 machine: source.machine, name: source.name, template: id.template)
+            loaded.record.spec.origin?.disposal = disposal
             loaded.record.spec.wantStart(cold: cold)
             if snapshot.status.memory != nil, !cold {
                 loaded.record.spec.revertKernel(to: snapshot.record.spec.content)

@@ -113,7 +113,7 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APISer
             if !request.discard { try await checkTrash(forRevertTo: snapshot) }
             made = try await context.repositories.snapshots.restore(
                 snapshot.metadata.id, cold: request.cold, overwritesVolumes: request.overwriteVolumes,
-                requestID: requestID)
+                disposal: Disposal(purge: false, discard: request.discard), requestID: requestID)
         }
         return .with { ($0.virtualMachine, $0.operation) = (.init(made.machine), .init(made.operation)) }
     }

@@ -80,7 +80,15 @@ private struct TrashRestoreCommand: ClientVerb {
 
     func validate() throws {
         guard (id == nil) != (stack == nil) else { throw ValidationError("specify either an entry or --stack") }
-        if stack != nil, newName != nil { throw ValidationError("--as does not apply to --stack") }
+        if stack != nil, newName != nil || into != nil {
+            throw ValidationError("a stack returns under its own names; use --as and --into with one entry at a time")
+        }
+        // If a later volume were refused, the discarded ones could not take their places again.
+        if let stack, discard {
+            throw ValidationError(
+                "--discard does not apply to --stack; first delete the present volumes: "
+                    + "covey stack rm \(stack) --volumes --purge")
+        }
         if discard, !replace { throw ValidationError("--discard needs --replace") }
     }
 
@@ -112,8 +120,6 @@ private struct TrashRestoreCommand: ClientVerb {
 
     /// Returns a volume to the trash, since a stack comes back wholly or not at all. One that cannot is printed.
     private func undo(_ restored: Restored, _ client: CoveyClient) async throws {
-        // Another tenant's volume is out of this client's reach, and a discarded one cannot take its place again.
-        guard into == nil, !discard else { return try show(restored) }
         let name = restored.resource.name
         do {
             if restored.notes.isEmpty {
@@ -140,7 +146,7 @@ private struct TrashRestoreCommand: ClientVerb {
         guard !newest.isEmpty else {
             throw CoveyError(.notFound, "the trash has no volume of stack \(stack)", remedy: "see covey trash ls")
         }
-        for volume in into == nil ? try await client.volumes.list() : [] where newest[volume.metadata.name] != nil {
+        for volume in try await client.volumes.list() where newest[volume.metadata.name] != nil {
             try await checkReplaceable(volume, client)
         }
         return newest.sorted { $0.key < $1.key }.map(\.value)
