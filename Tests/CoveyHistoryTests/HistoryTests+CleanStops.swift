@@ -54,6 +54,26 @@ extension HistoryTests {
         }
     }
 
+    @Test("a stop ends a suspended VM or fails, and a TTL that stops a sleeping VM wakes it")
+    func stopOfSuspended() async throws {
+        try await Scenario.with(networks: true) { scenario in
+            try await scenario.covey("vm create --name frozen \(Scenario.size) --node a img")
+            try await scenario.covey("vm suspend frozen")
+            try scenario.simulated.failLaunches(on: "a")
+            #expect(try await scenario.covey("vm stop frozen", exits: 4).contains("stays suspended"))
+            try scenario.simulated.failLaunches(on: "a", false)
+            try await scenario.covey("vm stop frozen")
+            #expect(try await scenario.machine("frozen").status.suspended == nil)
+            #expect(try await scenario.stops(of: "frozen") == 1)
+
+            try await scenario.covey("vm create --name dozing \(Scenario.size) --idle 10s img")
+            try await scenario.untilSuspended("dozing")
+            try await scenario.covey("vm set dozing --ttl 1s --on-expiry stop")
+            try await scenario.until("it stops") { _ in try await scenario.stops(of: "dozing") == 1 }
+            #expect(try await scenario.machine("dozing").status.suspended == nil)
+        }
+    }
+
     @Test("docker stop ends a suspended container")
     func stopOfSuspendedContainer() async throws {
         try await Scenario.with(networks: true) { scenario in

@@ -278,8 +278,8 @@ final class SimulatedFleet: Fleet {
     }
 
     /// Makes every start of a VMM fail on a host.
-    func failLaunches(on host: String) throws {
-        try node(host).machine.fail("launch", with: CoveyError(.failure, "the VMM cannot start"))
+    func failLaunches(on host: String, _ fails: Bool = true) throws {
+        try node(host).machine.fail("launch", with: fails ? CoveyError(.failure, "the VMM cannot start") : nil)
     }
 
     /// Makes every round of a running VM's replication fail on a host.

@@ -71,6 +71,12 @@ import Testing
         Row("no grace period", [.stop(grace: 0)], [.storeStopping] + kill),
         Row("stop twice", [.stop(), .stop()], [.wake(after: .seconds(9))]),
         Row("grace period over", [.stop(grace: 1), .stop()], kill),
+        Row("a full disk stops the time", [.stop(grace: 1), .vmm(.diskFull), .stop()], [.wake(after: .seconds(4))]),
+        Row(
+            "a stalled stop tries again", [.stop(grace: 1), .vmm(.diskFull)] + Array(repeating: .stop(), count: 5),
+            [.resumeGuest, .wake(after: .seconds(4))]),
+        Row("a stalled stop can be killed", [.stop(), .vmm(.diskFull), .stop(mode: .kill)], kill),
+        Row("a host's shutdown does not wait", [.stop(.hostDown, grace: 1), .vmm(.diskFull), .stop(.hostDown)], kill),
         Row("kill during a stop", [.stop(), .stop(mode: .kill)], kill),
         Row("stop during a kill", [.stop(mode: .kill), .stop()], [.wake(after: .seconds(4))]),
         Row("no response to a kill", Array(repeating: .stop(mode: .kill), count: 6), [.kill]),

@@ -34,6 +34,7 @@ struct FullDiskTests {
             try await host.importKernel()
             try await populate(host)
             try await stall(host)
+            try await stopWithoutSpace(host)
             try await returnSpace(host)
 
             try await fill(host)
@@ -101,6 +102,21 @@ struct FullDiskTests {
         #expect(
             try await host.guest("writer", "wc -c </data/big; dmesg | grep -c 'I/O error'").lines == ["40000000", "0"])
         #expect(try await host.bootID("writer") == boot)
+    }
+
+    private func stopWithoutSpace(_ host: TestHost) async throws {
+        try await host.succeed("exec", "writer", "--", "sh", "-c", "echo 600000 >/proc/sys/vm/dirty_expire_centisecs")
+        try await fill(host)
+        try await host.succeed("exec", "writer", "--", "sh", "-c", "yes | head -c 4000000 >/data/unflushed")
+        let refused = try await host.run(["stop", "-t", "2s", "writer"])
+        #expect(refused.code == 7 && refused.error.contains("stops by itself"), "\(refused)")
+
+        try removeTree(filler(host))
+        try await eventually("it has stopped", within: .seconds(120)) {
+            try await host.inspect("writer").status.phase == "stopped"
+        }
+        try await host.succeed("start", "writer")
+        #expect(try await host.guest("writer", "wc -c </data/unflushed").lines == ["4000000"])
     }
 
     private func returnSpace(_ host: TestHost) async throws {

@@ -47,10 +47,6 @@ enum LifecycleRoutes {
     private static func stop(_ call: Call) async throws {
         let container = try await call.container()
         guard container.isActive else { return try await call.done(.notModified) }
-        // A stop would leave it suspended.
-        if container.machine.isPaused, container.machine.status.suspended != nil {
-            try await call.complete(call.client.machines.resume(container.vm))
-        }
         try await call.complete(call.client.machines.stop(container.vm, timeout: timeout(of: container, call)))
         try await call.done()
     }

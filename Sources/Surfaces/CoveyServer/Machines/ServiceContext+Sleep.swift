@@ -16,14 +16,40 @@ extension ServiceContext {
     func resume(_ machine: VirtualMachine, toEnd reason: DeletionReason, at expected: Revision? = nil) async throws
         -> Revision?
     {
-        guard machine.needsResume(toEnd: reason), let node = machine.status.node,
-            try await silent(among: [node]).isEmpty
-        else { return expected }
-        let woken: VirtualMachine = try await repositories.machines.updateSpec(machine.metadata.id, expected: expected)
-        { $0.resumeForStop() }.machine
+        guard machine.needsResume(toEnd: reason), let woken = try await requestResume(of: machine, at: expected) else {
+            return expected
+        }
         let running: VirtualMachine = try await waitForWake(of: woken)
         // Its node starts a TTL that was paused.
         return expected.map { _ in Revision((machine.spec.pendingTTL == nil ? woken : running).metadata.revision) }
+    }
+
+    /// Has a sleeping or suspended VM run again, so that its programs learn of a stop. Returns why it has not.
+    func resumeForStop(_ machine: VirtualMachine) async throws -> CoveyError? {
+        guard machine.isDormant || machine.isSuspended, let woken = try await requestResume(of: machine, at: nil) else {
+            return nil
+        }
+        let now: VirtualMachine = try await waitForWake(of: woken)
+        guard now.isSuspended else { return nil }
+        let name: String = machine.metadata.name
+        let cause: String = now.status.phase == .failed ? now.status.lastError?.message ?? "" : "it waits for room"
+        return CoveyError(
+            .conflict, "vm \(name) stays suspended, since it cannot resume for its stop: \(cause)",
+            remedy: "repeat the stop later, or discard its memory: covey vm start --cold \(name)",
+            resource: ResourceReference("vm", name))
+    }
+
+    /// Nil if its node cannot carry that out.
+    private func requestResume(of machine: VirtualMachine, at expected: Revision?) async throws -> VirtualMachine? {
+        guard machine.spec.hold == nil, let node = machine.status.node, try await silent(among: [node]).isEmpty else {
+            return nil
+        }
+        let hasFailed: Bool = machine.status.phase == .failed
+        return try await repositories.machines.updateSpec(machine.metadata.id, expected: expected) { spec in
+            // One whose resume has failed still wants to run.
+            if hasFailed, spec.hold == nil { spec.wanted = .stopped }
+            spec.resumeForStop()
+        }.machine
     }
 
     private func waitForWake(of woken: VirtualMachine) async throws -> VirtualMachine {
@@ -55,4 +81,8 @@ extension ServiceContext {
             if $0.sleeps { $0.wake(at: now) }
         }.machine
     }
+}
+
+extension VirtualMachine {
+    fileprivate var isSuspended: Bool { status.suspended != nil && status.suspended?.template == nil }
 }

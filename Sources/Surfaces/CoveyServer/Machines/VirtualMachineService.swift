@@ -125,11 +125,16 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         let limit = request.hasTimeout ? try request.timeout.milliseconds("timeout") : nil
         if let limit { try context.validation.check(stopTimeout: limit) }
         if request.pauseTtl { try Caller.acting.checkExpiryChange(in: Tenant(named: request.tenant)) }
-        // Otherwise it would stay suspended, and its processes would never learn of the stop.
-        _ = try await context.awake(machine(request.tenant, request.name))
+        let found: VirtualMachine = try await machine(request.tenant, request.name)
         let force = request.force
+        var obstacle: CoveyError?
+        if force || request.pauseTtl {
+            _ = try await context.awake(found)
+        } else {
+            obstacle = try await context.resumeForStop(found)
+        }
         let kind = force ? OperationKind.killMachine : .stopMachine
-        return try await change(
+        let stop: Covey_V1_VirtualMachineMutation = try await change(
             request.tenant, request.name, request.requestID, kind, parameters: limit.map { String($0) } ?? ""
         ) { spec in
             spec.wanted = .stopped
@@ -138,6 +143,8 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
             if let limit { spec.stopTimeoutMilliseconds = limit }
             if request.pauseTtl { spec.pauseTTL(at: context.repositories.now()) }
         }
+        if let obstacle { throw obstacle }
+        return stop
     }
 
     package func kill(

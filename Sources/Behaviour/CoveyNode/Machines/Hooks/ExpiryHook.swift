@@ -64,7 +64,8 @@ final class ExpiryHook: PreplanHook, PlanHook, ProgressHook, ReconcileHook {
     /// Has a suspended VM run again, so that it stops cleanly. Returns whether that is under way.
     private func resumeForStop(_ machine: VirtualMachine) async throws -> Bool {
         guard resumeDeadline == nil else { return isOnItsWay(machine) }
-        guard machine.spec.isDeletedAtExpiry, machine.needsResume(toEnd: .expired) else { return false }
+        let stopsSleeper: Bool = machine.spec.onExpiry == .stop && machine.isIdleSleeper && machine.spec.hold == nil
+        guard machine.spec.isDeletedAtExpiry ? machine.needsResume(toEnd: .expired) : stopsSleeper else { return false }
         try await vm.store.updateSpec { $0.resumeForStop() }
         resumeDeadline = vm.clock.uptime() + Self.resumeLimit
         return true

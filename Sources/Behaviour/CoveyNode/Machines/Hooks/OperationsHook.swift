@@ -180,6 +180,12 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
             return spec.deleting || status.copiedFrom == nil ? nil : Verdict(state: .succeeded)
         case .stopMachine, .killMachine:
             if spec.wanted != .stopped { return Verdict(state: .cancelled) }
+            if run?.awaitsSpace == true, spec.stopMode == .graceful {
+                let error: CoveyError = CoveyError(
+                    .exhausted, "the VM cannot flush its writes, since the host's disk is full",
+                    remedy: "free some space, and it stops by itself; covey kill loses those writes", retryable: false)
+                return Verdict(state: .failed, error: error)
+            }
             return status.isDown ? Verdict(state: .succeeded) : nil
         case .pauseMachine:
             if let refused = run?.pauseError { return Verdict(state: .failed, error: refused) }

@@ -34,6 +34,8 @@ struct RunStateMachine: Sendable {
         case storeStopping
         /// No grace period has the guest kill its processes.
         case shutDownGuest(grace: Duration)
+        /// Lets a guest that a full disk has paused repeat its write.
+        case resumeGuest
         case kill
         case wake(after: Duration)
         case finish(ProcessExit?)
@@ -66,6 +68,8 @@ struct RunStateMachine: Sendable {
         var deadline: Duration
         var because: RunEnd
         var isKilled = false
+        /// When a guest that a full disk has paused runs again; nil if it does not wait for space.
+        var retryAt: Duration?
     }
 
     /// How far the guest's workload is.
@@ -81,6 +85,8 @@ struct RunStateMachine: Sendable {
     static let killLimit = Duration.seconds(5)
     /// How much longer it may flush once it has announced its shutdown.
     private static let flushLimit = Duration.seconds(10)
+    /// How often a stop that waits for disk space tries again.
+    private static let stallRetry: Duration = .seconds(4)
 
     private let attachedAt: Duration
     private var stage = Stage.booting
@@ -91,6 +97,8 @@ struct RunStateMachine: Sendable {
     private var observedEnd: RunEnd?
     /// Whether the guest announced a clean shutdown without saying which kind.
     private var isOrderly = false
+    /// Whether the VMM has paused the guest because the host's disk is full.
+    private var isStalled: Bool = false
 
     /// Nil for an adopted run.
     private(set) var cpusStartedAt: Duration?
@@ -113,6 +121,8 @@ struct RunStateMachine: Sendable {
     init(at now: Duration) { attachedAt = now }
 
     var isPaused: Bool { pausedAt != nil }
+    /// Whether its stop cannot go on until the host's disk has space.
+    var awaitsSpace: Bool { isStalled && stop?.retryAt != nil }
     /// Whether the workload has started, so that execs can run.
     var isServing: Bool { if case .booting = stage { false } else { true } }
     /// Whether the VM meets ``MachineSpec/ready``.
@@ -138,11 +148,22 @@ struct RunStateMachine: Sendable {
             let because = because == .stopped ? because : current.because
             if mode > current.mode { return begin(mode, because, grace: grace, at: now) }
             stop?.because = because
+            if isStalled, mode == .graceful, because == .stopped { return awaitSpace(grace: grace, at: now) }
+            stop?.retryAt = nil
             let isFlushing = current.mode == .kill && (announcedEnd != nil || isOrderly)
             let left = current.deadline + (isFlushing ? Self.flushLimit : .zero) - now
             if left > .zero { return [.wake(after: left)] }
             return begin(current.mode == .graceful ? .kill : .powerOff, because, grace: grace, at: now)
         }
+    }
+
+    /// A power-off would lose what the guest is flushing, so the stop's time does not run while it cannot write.
+    private mutating func awaitSpace(grace: Duration, at now: Duration) -> [Effect] {
+        let due: Duration = stop?.retryAt ?? now + Self.stallRetry
+        let next: Duration = now < due ? due : now + Self.stallRetry
+        stop?.retryAt = next
+        stop?.deadline = next + max(grace, Self.killLimit)
+        return (now < due ? [] : [.resumeGuest]) + [.wake(after: next - now)]
     }
 
     private mutating func begin(_ mode: StopMode, _ because: RunEnd, grace: Duration, at now: Duration) -> [Effect] {
@@ -165,6 +186,7 @@ struct RunStateMachine: Sendable {
         case .paused(false):
             pausedFor += now - (pausedAt ?? now)
             pausedAt = nil
+            isStalled = false
         case .agentConnected(let version, let startup):
             agentVersion = version
             guard agentConnectedAt == nil else { return }
@@ -217,7 +239,7 @@ struct RunStateMachine: Sendable {
         case .paused, .resumed:
             note(.paused(event == .paused), at: now)
             return [.pauseLink(isPaused)]
-        case .diskFull: break
+        case .diskFull: isStalled = true
         case .guestPoweredOff: observedEnd = .poweredOff
         case .guestReset: observedEnd = .crashed
         case .guestChannel(let isOpen):

@@ -118,6 +118,8 @@ final class RunSupervisor {
             try await vm.store.recordProgress { try $0.move(to: .stopping) }
             try vm.faults.reach("stop.recorded")
         case .shutDownGuest(let grace): run.shutDownGuest(grace: grace, on: vm)
+        // The next try follows after a failure too.
+        case .resumeGuest: run.spawn { [vmm = run.vmm] in try? await vmm.resume() }
         case .kill:
             run.note(.killed)
             // Its kernel may be handed back meanwhile.
