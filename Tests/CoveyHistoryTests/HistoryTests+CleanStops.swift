@@ -58,7 +58,9 @@ extension HistoryTests {
     func stopOfSuspended() async throws {
         try await Scenario.with(networks: true) { scenario in
             try await scenario.covey("vm create --name frozen \(Scenario.size) --node a img")
+            try await scenario.covey("snapshot create frozen early")
             try await scenario.covey("vm suspend frozen")
+            #expect(try await scenario.covey("snapshot restore early", exits: 4).contains("stop it first"))
             try scenario.simulated.failLaunches(on: "a")
             #expect(try await scenario.covey("vm stop frozen", exits: 4).contains("stays suspended"))
             try scenario.simulated.failLaunches(on: "a", false)

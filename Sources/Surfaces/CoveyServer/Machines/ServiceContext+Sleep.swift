@@ -84,5 +84,6 @@ extension ServiceContext {
 }
 
 extension VirtualMachine {
-    fileprivate var isSuspended: Bool { status.suspended != nil && status.suspended?.template == nil }
+    /// Whether its memory is saved by a suspend or a sleep.
+    var isSuspended: Bool { status.suspended != nil && status.suspended?.template == nil }
 }

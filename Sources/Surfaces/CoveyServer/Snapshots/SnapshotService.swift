@@ -148,6 +148,14 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APISer
         guard let machine = try await ifFound({ try await repositories.machines.get(snapshot.spec.machine.machine) }),
             [.stopped, .failed].contains(machine.status.phase)
         else { return }
+        // The trash gets only disks that were shut down, unless the VM cannot run again.
+        if machine.isSuspended, machine.status.phase == .stopped, !machine.spec.sleeps, !machine.isScratch {
+            let name: String = machine.metadata.name
+            throw CoveyError(
+                .conflict, "vm \(name) is suspended, and would lose what its programs have not written",
+                remedy: "stop it first (covey vm stop \(name)), or add --discard",
+                resource: ResourceReference("vm", name))
+        }
         var check = TrashCheck(context)
         if !machine.isScratch { check.add(rootDiskOf: machine) }
         for copy in snapshot.status.volumes where machine.spec.volumeIDs.contains(copy.id) {
