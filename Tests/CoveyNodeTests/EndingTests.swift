@@ -54,7 +54,7 @@ import Testing
         "PoolController": nil, "ForkCopies": nil, "MachineRun+Pool": nil,
         // VMs without a run.
         "MachineActions": nil, "UnboundMachines": nil, "VMPruneCommand": nil,
-        "RestoreCorrection+Machines": nil, "MachineClaims": nil,
+        "RestoreCorrection+Machines": nil, "MachineClaims": nil, "ServiceContext+Sleep": nil,
         // It declares `markDeleted`.
         "MachineSpec": nil,
         // Other resources.
