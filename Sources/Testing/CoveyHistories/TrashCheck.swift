@@ -17,6 +17,8 @@ struct TrashCheck {
         /// When the trash was first seen without it.
         var missedAt: Timestamp?
         var isListed = false
+        /// The id of the snapshot that it is another node's copy of.
+        var original: String?
     }
 
     private var present: [String: Subject] = [:]
@@ -28,9 +30,10 @@ struct TrashCheck {
     /// The first name of every volume.
     private(set) var volumeNames: [VolumeID: String] = [:]
 
-    /// A command has asked for its deletion for good.
+    /// A command has asked for its deletion for good, which includes a snapshot's copies on other nodes.
     mutating func dispose(of name: String) {
-        disposable.formUnion(present.values.filter { $0.name == name }.map(\.id))
+        let named: [String] = present.values.filter { $0.name == name }.map(\.id)
+        disposable.formUnion(named + present.values.filter { $0.original.map(named.contains) == true }.map(\.id))
     }
 
     /// A command has named it for removal, which is for good only if it is a VM.
@@ -101,7 +104,8 @@ struct TrashCheck {
         // A restore renames the volume that it replaces.
         guard let host, !isDeleting, metadata.labels[RestoredLabel.replaced] == nil else { return }
         present[id] = Subject(
-            kind: kind, name: metadata.name, id: id, host: host, markers: ledger.allowed(metadata.name), seenAt: now)
+            kind: kind, name: metadata.name, id: id, host: host, markers: ledger.allowed(metadata.name), seenAt: now,
+            original: metadata.labels[Snapshot.replicaLabel])
     }
 
     private func checkUnneeded(_ volume: Subject, _ records: Records, after old: Records) throws(Violation) {
