@@ -39,6 +39,21 @@ extension HistoryTests {
         }
     }
 
+    @Test("a replacement counts the backup of its volume as its own only while it has that volume")
+    func backupAfterDetach() async throws {
+        try await Scenario.with { scenario in
+            try await scenario.apply(stack(1, ", backupEvery: 1h, backupKeep: 2"))
+            try await scenario.until("it is backed up") { $0.machines.contains { $0.holds(.backedUp) } }
+            try await scenario.fleet.pass(.seconds(2))
+            try await scenario.apply(stack(2, ", backupEvery: 1h, backupKeep: 2"))
+            let new = try await scenario.machine("db").metadata.id
+            try await scenario.fleet.pass(.seconds(10))
+            #expect(try await !scenario.backups().map(\.vmID).contains(new))
+            try await scenario.covey("volume detach data db")
+            try await scenario.until("it has its own") { _ in try await scenario.backups().map(\.vmID).contains(new) }
+        }
+    }
+
     @Test("a service's schedule covers each of its VMs, and one that is scaled away is backed up first")
     func backupsOfService() async throws {
         try await Scenario.with { scenario in

@@ -35,6 +35,12 @@ final class BackupScheduler: Sendable {
         guard let machine = try await ifFound({ try await repositories.machines.get(id) }),
             machine.status.node == node.id
         else { return nil }
+        if try await hasOutlivedInheritance(machine) {
+            try await repositories.backupRequests.record(for: id) { [inherited = machine.status.backup] in
+                if $0 == inherited { $0 = nil }
+            }
+            return .seconds(1)
+        }
         let now = node.clock.now()
         let wanted = machine.backupCondition(at: now)
         let shown = machine.status.condition(.backedUp)
@@ -50,6 +56,19 @@ final class BackupScheduler: Sendable {
         }
         let next = [due, machine.backupDeadline].compactMap { $0?.since(now) }.filter { $0 > .zero }
         return next.reduce(Self.longestWait, min)
+    }
+
+    /// Whether its last backup is that of an earlier VM, and its volumes are no longer the ones that this has saved.
+    private func hasOutlivedInheritance(_ machine: VirtualMachine) async throws -> Bool {
+        guard machine.spec.backups != nil, !machine.spec.deleting, let last = machine.status.backup,
+            last.generation == nil, let takenAt = last.takenAt, takenAt < machine.metadata.createdAt
+        else { return false }
+        let ids: [VolumeID] = machine.spec.writableVolumes.compactMap(\.volumeID)
+        for id in ids {
+            let volume: Volume? = try await ifFound { try await repositories.volumes.get(id) }
+            if volume?.status.backups?.status?.lastBackup != last.lastBackup { return true }
+        }
+        return machine.spec.writableVolumes.isEmpty
     }
 
     private func isBackingUp(_ id: MachineID) async throws -> Bool {
