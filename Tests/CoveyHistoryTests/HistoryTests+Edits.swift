@@ -29,7 +29,7 @@ private struct Editor {
     private static let networkValues = [("mtu", ["1400"]), ("hostAccess", ["true"]), ("egress", ["closed"])]
     /// With the key that overwrites each when a file declares it.
     private static let byHand: [(option: String, key: String?)] = [
-        ("-e HAND=1", nil), ("--label hand=1", nil), ("--secret HAND=two", nil), ("--cluster-port 20009:89", nil),
+        ("-e HAND=1", nil), ("--label hand=1", nil), ("--secret OWN=two", nil), ("--cluster-port 20009:89", nil),
         ("--stop-timeout 7s", "stopTimeout"), ("--description hand", "description"), ("--memory 192M", "memory"),
     ]
 
