@@ -26,7 +26,7 @@ final class LossReports: Sendable {
         self.onDelay = onDelay
     }
 
-    /// - Parameter isUrgent: Whether the deletion goes on during an outage of the store, which is otherwise thrown.
+    /// - Parameter isUrgent: Whether the deletion continues during an outage of the store, which is otherwise thrown.
     func report(
         _ message: String, _ kind: DataKind, _ id: MachineID, _ note: DataNote?, at path: String, isUrgent: Bool = false
     ) async throws {
@@ -41,7 +41,7 @@ final class LossReports: Sendable {
         }
     }
 
-    /// One task calls this. Errors: the store's, after which the next call goes on.
+    /// One task calls this. Errors: the store's, after which the next call continues.
     func storeDelayed() async throws {
         while let report = delayed.withLock({ $0.first }) {
             try await store(report)

@@ -121,7 +121,7 @@ struct RunStateMachine: Sendable {
     init(at now: Duration) { attachedAt = now }
 
     var isPaused: Bool { pausedAt != nil }
-    /// Whether its stop cannot go on until the host's disk has space.
+    /// Whether its stop cannot continue until the host's disk has space.
     var awaitsSpace: Bool { isStalled && stop?.retryAt != nil }
     /// Whether the workload has started, so that execs can run.
     var isServing: Bool { if case .booting = stage { false } else { true } }
