@@ -123,6 +123,7 @@ let contracts: [Target] = [
 let adapters: [Target] = [
     module("CoveyOIDC", ["CoveyModel", jwtKit]),
     module("CoveyOTLP", ["CoveyTelemetry", "CoveyModel", asyncHTTPClient, nioCore, nioHTTP1, nioSSL, tracing]),
+    module("CoveyWebhook", ["CoveyModel", asyncHTTPClient, nioCore, nioHTTP1]),
     module("CoveySQLiteStore", ["CoveyStore", "CoveyModel", "CoveySystem", grdb]),
     module(
         "CoveyEtcdStore",
@@ -255,7 +256,7 @@ let assembly: [Target] = [
             "CoveyGuestChannel",
             "CoveyGuestProtocol", "CoveyGuardClient", "CoveyDoctor", "CoveyHostNetwork", "CoveyDNS", "CoveyNetwork",
             "CoveyShares", "CoveyRestic", "CoveyControl", "CoveyPKI", "CoveyOIDC", "CoveyOTLP", "CoveyTelemetry",
-            "CoveyAPI", "CoveyFirecracker", "CoveyHTTP", "CoveyProxy",
+            "CoveyAPI", "CoveyFirecracker", "CoveyHTTP", "CoveyProxy", "CoveyWebhook",
             "CoveyModel", "CoveySystem", "CCovey", crypto, logging, serviceLifecycle, unixSignals,
         ]),
 ]
@@ -356,7 +357,7 @@ let suites: [Target] = [
         "CoveyRegistryTests",
         [
             "CoveyRegistry", "CoveyArtifacts", "CoveyStorage", "CoveyModel", "CoveySystem", "CoveyTesting", subprocess,
-            crypto,
+            crypto, "CoveyWebhook",
         ], exclude: ["Corpus"]),
     tests(
         "CoveyCatalogsTests",

@@ -16,6 +16,7 @@ internal import CoveyServer
 internal import CoveyShares
 internal import CoveySystem
 internal import CoveyVMM
+internal import CoveyWebhook
 internal import FoundationEssentials
 package import Logging
 internal import ServiceLifecycle
@@ -201,6 +202,13 @@ package struct Daemon: Sendable {
             { try await audit.run { try await repositories.nodes.store($0, of: identity.node) } },
         ]
         loops += telemetry.loops(server, state, member)
+        if let url = settings.alertsWebhook {
+            let webhook: Webhook = Webhook(url: url)
+            let notifier: AlertNotifier = AlertNotifier(
+                repositories, node: identity.node, name: nodeName, isShared: isShared, logger: logger,
+                post: { try await webhook.post($0) })
+            loops.append { try await notifier.run() }
+        }
         let tcp = Latch()
         let frontEndSockets = Latch()
         if let peers, let own = cluster.identity {

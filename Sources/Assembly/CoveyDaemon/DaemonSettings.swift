@@ -63,6 +63,8 @@ package struct DaemonSettings: Sendable {
     package var clusterTimeout = 11
     /// The watchdog device that resets the host if the guard of its HA VMs is frozen; nil is none.
     package var clusterWatchdog: String?
+    /// The URL that receives alerts, which must not be shown; nil turns them off.
+    package var alertsWebhook: String?
     /// Serves other products' clients until it is cancelled. It gets the API and, in a cluster, this node's name.
     /// It calls its last argument once it listens, or has failed to.
     package var frontEnds: (@Sendable (any InProcessAPI, String?, @escaping @Sendable () -> Void) async throws -> Void)?

@@ -90,6 +90,7 @@ enum DaemonProgram {
         settings.imageMirror = configuration.imageMirror
         settings.rateLimit = configuration.rateLimit
         settings.remote = configuration.remote
+        settings.alertsWebhook = configuration.alertsWebhook?.secret
         settings.store = configuration.store
         settings.nodeName = configuration.nodeName
         settings.etcd = configuration.etcd
@@ -148,8 +149,11 @@ extension ConfigurationReading {
             let found = resolved.settings.filter { SettingKey(rawValue: $0.key)?.isLive == live }
             return Dictionary(found.map { ($0.key, $0.value) }) { first, _ in first }
         }
+        var fixed: [String: String] = values(live: false)
+        // The shown value would hide a new token.
+        fixed[SettingKey.alertsWebhook.rawValue] = configuration.alertsWebhook?.secret
         self.init(
-            live: values(live: true), fixed: values(live: false), logLevel: configuration.logLevel,
+            live: values(live: true), fixed: fixed, logLevel: configuration.logLevel,
             cpus: configuration.cpus, memory: configuration.memory, rateLimit: configuration.rateLimit)
     }
 }

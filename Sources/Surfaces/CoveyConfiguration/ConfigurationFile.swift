@@ -38,8 +38,10 @@ struct ConfigurationFile: Sendable {
         do {
             root = try Yams.compose(yaml: text)
         } catch {
+            // The parser quotes the line, and a URL in it may hold a token.
+            let reason: String = "\(error)".replacing(#/:\/\/\S+/#, with: "://…")
             throw CoveyError(
-                .invalid, "\(path) is not valid YAML: \(error)", remedy: "list the settings with covey config show")
+                .invalid, "\(path) is not valid YAML: \(reason)", remedy: "list the settings with covey config show")
         }
         var values: [SettingKey: Value] = [:]
         if let root { try walk(root, [], path, &values) }

@@ -104,6 +104,8 @@ package struct DaemonConfiguration: Hashable, Sendable {
     package var clusterWatchdog: String?
     /// How other computers are served.
     package var remote: RemoteAccess
+    /// Receives alerts; nil turns them off.
+    package var alertsWebhook: WebhookURL?
 }
 
 /// The value of a setting that is on or off.

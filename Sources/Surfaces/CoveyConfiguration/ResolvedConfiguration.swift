@@ -73,7 +73,7 @@ package struct ResolvedConfiguration: Sendable {
             etcdListen: try reader.memberAddress(), etcdJoin: try reader.members(),
             etcdAuthority: try reader.path(.etcdAuthority), clusterTimeout: try reader.number(.clusterTimeout, 3...600),
             clusterWatchdog: try reader.path(.clusterWatchdog),
-            remote: try reader.remoteAccess())
+            remote: try reader.remoteAccess(), alertsWebhook: try reader.webhook())
         return ResolvedConfiguration(
             configuration: configuration, settings: try SettingKey.allCases.map { try reader.setting($0) })
     }
@@ -137,8 +137,9 @@ private struct SettingReader {
 
     func setting(_ key: SettingKey) throws -> Setting {
         let (value, source) = try raw(key)
+        let shown: String = try key == .alertsWebhook ? webhook()?.description ?? "" : value
         return Setting(
-            key: key.rawValue, value: value, source: source, applies: key.isLive ? "reload" : "restart",
+            key: key.rawValue, value: shown, source: source, applies: key.isLive ? "reload" : "restart",
             variable: key.environmentVariable, description: key.explanation)
     }
 
@@ -300,6 +301,18 @@ private struct SettingReader {
         }
     }
 
+    /// Its error does not quote the value, which may hold a token.
+    func webhook() throws -> WebhookURL? {
+        let (value, source): (String, String) = try raw(.alertsWebhook)
+        guard !value.isEmpty else { return nil }
+        guard let url = WebhookURL(value) else {
+            throw CoveyError(
+                .invalid, "\(SettingKey.alertsWebhook.rawValue) from \(source) is not a valid http or https URL",
+                remedy: "use https://HOST[:PORT]/PATH, without spaces or USER:PASSWORD@")
+        }
+        return url
+    }
+
     func remoteAccess() throws -> RemoteAccess {
         var remote = RemoteAccess()
         remote.listen = try endpoint(.apiListen).map { NodeAddress(ip: $0.address, port: $0.port) }
@@ -396,7 +409,7 @@ private struct SettingReader {
             .networkResolvers, .nodeName, .programGuard, .guestKernelArguments,
             .programGuest, .programQEMU, .programCloudHypervisor,
             .registryAuthorities, .registryMirrors, .registryPlainHTTP, .socketGroup, .apiListen, .apiNames, .oidcCA,
-            .oidcIssuer, .httpListen, .e2bDomain:
+            .oidcIssuer, .httpListen, .e2bDomain, .alertsWebhook:
             ""
         case .socketPath: folders.socket
         case .store: "sqlite"

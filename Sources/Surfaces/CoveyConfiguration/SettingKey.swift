@@ -1,5 +1,6 @@
 /// A setting's name in the file; `COVEY_` and the name in capitals with `_` is its environment variable.
 package enum SettingKey: String, CaseIterable, Sendable {
+    case alertsWebhook = "alerts.webhook"
     case apiReads = "api.limits.reads"
     case apiSessions = "api.limits.sessions"
     case apiStreams = "api.limits.streams"
@@ -72,6 +73,7 @@ package enum SettingKey: String, CaseIterable, Sendable {
     /// What it is for, for people.
     package var explanation: String {
         switch self {
+        case .alertsWebhook: "http or https URL that receives alerts as JSON; only its host is ever shown"
         case .apiReads: "calls per second that only read, for each remote subject"
         case .apiSessions: "calls per second that use something, such as exec, for each remote subject"
         case .apiStreams: "calls of one method that each remote subject may have open"

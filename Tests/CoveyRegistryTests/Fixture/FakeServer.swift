@@ -11,6 +11,7 @@ final class FakeServer: Sendable {
         var headers: [String: String]
         /// How often this path has been asked for, this one included.
         var count: Int
+        var body: [UInt8] = []
     }
 
     struct Answer: Sendable {
@@ -125,12 +126,14 @@ final class FakeServer: Sendable {
                 guard let part = try? readSome(connection), !part.isEmpty else { return }
                 buffer += part
             }
+            let content: [UInt8] = Array(buffer.prefix(length))
             buffer.removeFirst(length)
             let path = String(words[1])
             let request = state.value.withLock { value in
                 value.counts[path, default: 0] += 1
                 let request = Request(
-                    method: String(words[0]), path: path, headers: headers, count: value.counts[path] ?? 1)
+                    method: String(words[0]), path: path, headers: headers, count: value.counts[path] ?? 1,
+                    body: content)
                 value.seen.append(request)
                 return request
             }

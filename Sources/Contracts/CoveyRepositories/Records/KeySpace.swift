@@ -211,6 +211,9 @@ enum KeySpace {
 
     static func defaultKernel(_ tenant: String) -> StoreKey { "default/kernel/\(escaped(tenant))" }
 
+    static let alerts: StoreKey = "alert/"
+    static func alert(_ id: String) -> StoreKey { "alert/\(escaped(id))" }
+
     static let requests: StoreKey = "request/"
     static func request(_ tenant: String, _ id: String) -> StoreKey { "request/\(escaped(tenant))/\(escaped(id))" }
 

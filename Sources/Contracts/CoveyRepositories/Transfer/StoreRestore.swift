@@ -70,10 +70,12 @@ package struct StoreRestore: Sendable {
     }
 
     private func isKept(_ key: StoreKey) -> Bool {
-        switch kept {
+        // A restore does not take back what the webhook has received.
+        let isAlert: Bool = key.hasPrefix(KeySpace.alerts)
+        return switch kept {
         case .nothing: false
-        case .access: KeySpace.grantsAccess(key)
-        case .accessAndNodes: KeySpace.grantsAccess(key) || KeySpace.isOfMembership(key)
+        case .access: isAlert || KeySpace.grantsAccess(key)
+        case .accessAndNodes: isAlert || KeySpace.grantsAccess(key) || KeySpace.isOfMembership(key)
         }
     }
 }

@@ -35,33 +35,7 @@ extension ServiceContext {
         guard peers != nil, machines.contains(where: { $0.spec.replicationInterval != nil }) else { return machines }
         let (nodes, now) = (try await repositories.nodes.list().items, repositories.now())
         let silent = try await silent(among: nodes.map(\.metadata.id))
-        func problem(_ machine: VirtualMachine) -> (reason: String, message: String)? {
-            if let obstacle = machine.failoverObstacle(at: now) { return (obstacle.reason, obstacle.message) }
-            guard let node = nodes.first(where: { $0.metadata.id == machine.replica?.node }) else {
-                return ("NodeUnusable", "the node that had its replica was removed")
-            }
-            let trouble =
-                silent.contains(node.metadata.id)
-                ? "it sends no heartbeats"
-                : node.spec.cordoned
-                    ? "it is cordoned" : node.status.conditions.first { $0.type == .schedulable }?.message
-            if trouble == nil, let block = machine.failoverBlock {
-                return (ConditionType.failoverBlocked.rawValue, block.message)
-            }
-            return trouble.map { ("NodeUnusable", "node \(node.metadata.name) has its replica, but \($0)") }
-        }
-        return machines.map { machine in
-            let state = machine.status.conditions.first { $0.type == .replicated }?.state
-            guard machine.spec.replicationInterval != nil, state != .no, let problem = problem(machine) else {
-                return machine
-            }
-            var shown = machine
-            shown.status.conditions.set(
-                Condition(
-                    type: .replicated, state: .no, reason: problem.reason, message: problem.message, since: now
-                ))
-            return shown
-        }
+        return machines.map { $0.withCurrentReplica(among: nodes, silent: silent, at: now) }
     }
 
     /// What keeps an operation from being carried out, for people; nil if a node is working on it.
