@@ -159,7 +159,7 @@ let adapters: [Target] = [
             nioTLS,
         ]),
     module("CoveyRestic", ["CoveyRepositories", "CoveyStorage", "CoveyModel", "CoveySystem"]),
-    module("CoveyShares", ["CoveyVMM", "CoveyModel", "CoveySystem", "CCovey"]),
+    module("CoveyShares", ["CoveyArchive", "CoveyStorage", "CoveyVMM", "CoveyModel", "CoveySystem", "CCovey"]),
 ]
 
 let behaviour: [Target] = [
@@ -274,7 +274,7 @@ let executables: [Target] = [
         [
             "CoveyCluster", "CBuild", "CConsole", "CoveyCLI", "CoveyClient", "CoveyConfiguration", "CoveyDaemon",
             "CoveyDoctor", "CoveyModel", "CoveyProxy", "CoveyDocker", "CoveyE2B", "CoveyNode", "CoveyRegistry",
-            "CoveySystem", "CoveyVMM", logging,
+            "CoveyShares", "CoveySystem", "CoveyVMM", logging,
         ], link: shipped),
     program("covey-guard", ["CoveyGuard"] + counters, link: staticExecutable + sendsCounters),
     program("covey-guest", ["CoveyGuest"] + counters, link: staticExecutable + sendsCounters),
@@ -294,7 +294,7 @@ let testing: [Target] = [
         "CoveyTesting",
         [
             "CoveyRepositories", "CoveyStore", "CoveyVMM", "CoveyStorage", "CoveyNetwork", "CoveyGuestProtocol",
-            "CoveyModel", "CoveySystem",
+            "CoveyArchive", "CoveyModel", "CoveySystem",
         ]),
     // Apart from CoveyTesting, which stands on the store: a static program holds this one.
     module("CoveyDiskConformance", ["CoveyStorage", "CoveyModel", "CoveySystem"]),

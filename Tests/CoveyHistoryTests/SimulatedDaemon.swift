@@ -88,6 +88,7 @@ struct SimulatedDaemon: Sendable {
             group.addTask { try await agent.run() }
             group.addTask { try await controllers.run() }
             group.addTask { try await server.run() }
+            group.addTask { try await server.runDrills(clock: storeClock) }
             if node.servesDocker.load(ordering: .sequentiallyConsistent) {
                 let settings = DockerSettings(socket: node.dockerSocket, group: nil, memory: .mebibytes(128))
                 group.addTask {
@@ -125,6 +126,8 @@ struct SimulatedDaemon: Sendable {
             bootID: machine.bootID,
             makeHostKey: { SSHKeyPair(seed: Array(0..<32), publicKey: Array(32..<64), check: 1, comment: "") })
         host.backups = node.backups
+        host.directories = SimulatedDirectories()
+        host.ownDirectories = [paths.machines, paths.volumes]
         host.secretKeys = secretKeys
         host.settings.trashTime = Self.trashTime
         host.diskLeft = { [paths] in try freeSpace(in: paths.machines) }

@@ -348,7 +348,7 @@ private struct FakeBackups: BackupGateway {
 
     func download(
         _ stored: StoredBackup, _ selection: BackupSelection, from access: BackupAccess, disks: SpoolToken,
-        kernel: SpoolToken?, progress: @escaping @Sendable (Int64) -> Void
+        kernel: SpoolToken?, directories: SpoolToken?, progress: @escaping @Sendable (Int64) -> Void
     ) throws { throw failure }
 
     func addVolume(_ index: Int, in disks: SpoolToken, _ metadata: Metadata<Volume>, format: VolumeFormat) throws {
@@ -356,4 +356,16 @@ private struct FakeBackups: BackupGateway {
     }
 
     func installRootDisk(in disks: SpoolToken, of machine: MachineID, original: MachineID) throws { throw failure }
+
+    func examineDirectory(_ place: SharedFolder) throws -> DirectoryState { throw failure }
+
+    func unpackDirectory(_ index: Int, in spool: SpoolToken, at place: SharedFolder, isFile: Bool, replaces: Bool)
+        throws -> String?
+    { throw failure }
+
+    var drillFolder: String { "/drills" }
+
+    func makeDrillDirectory(_ path: String) throws { throw failure }
+
+    func removeDrillDirectories(where isOver: @escaping @Sendable (String) -> Bool) {}
 }

@@ -122,7 +122,7 @@ struct StackEditTests {
     func fork() throws {
         var state: AppliedStack = try applied(file("networks: [front], clusterPorts: ['8443:443']"))
         let names: StackNames = StackNames(of: "s", services: [], as: "pr")
-        state.values = state.values.renamed(names, isFork: true, keepsClusterPorts: true)
+        state.values = state.values.renamed(names, keepsClusterPorts: true)
         func copy(_ keys: String) throws -> Stack {
             try StackFile.read("stack: pr\nmachines:\n  pr-web: {image: x, \(keys) }", path: "s")
         }

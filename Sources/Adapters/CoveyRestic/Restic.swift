@@ -14,6 +14,8 @@ package struct Restic: BackupEngine {
     private struct Format: Decodable { var version: Int }
 
     private static let largestOutput = 64 << 20
+    private static let mostReads: Int = 3
+    private static let deletionLimit: Duration = .seconds(600)
 
     private let commands: ResticCommands
     /// restic needs about 100 MiB for its key derivation, so a tenant's short commands run one at a time.
@@ -40,7 +42,14 @@ package struct Restic: BackupEngine {
     }
 
     package func list(_ access: BackupAccess) async throws -> BackupListing {
-        let (output, warnings) = try await explained(access) { try await query(["snapshots", "--json"], access) }
+        let arguments: [String] = ["snapshots", "--json"]
+        let (output, warnings) = try await explained(access) {
+            try await rereading(access) {
+                try await query(arguments, access)
+            } isDoubtful: {
+                $0.warnings.unreadSnapshot != nil
+            }
+        }
         let backups = try SnapshotTags.backups(inListing: output, of: access.store.metadata.name)
         let gap = warnings.unreadSnapshot?.error(for: access)
         // The store must not pass for an empty one.
@@ -63,7 +72,10 @@ package struct Restic: BackupEngine {
         _: Manifest.Type, of stored: StoredBackup, in access: BackupAccess
     ) async throws -> Manifest {
         let arguments = try Self.dump(.manifest, stored.manifest, of: stored)
-        let text = Data(try await explained(access) { try await query(arguments, access).output })
+        let text = Data(
+            try await explained(access, reading: stored) {
+                try await rereading(access) { try await query(arguments, access).output }
+            })
         do {
             let version = try JSONDecoder().decode(Format.self, from: text).version
             guard version <= Manifest.currentVersion else {
@@ -80,13 +92,17 @@ package struct Restic: BackupEngine {
 
     package func read(_ stored: StoredBackup, from access: BackupAccess, archive: @escaping PipeTransfer) async throws {
         let arguments = try Self.dump(.archive, stored.archive, of: stored)
-        try await explained(access) {
+        _ = try await explained(access, reading: stored) {
             // The lock keeps retention from moving data during a long download.
-            do { try await commands.runLocking(arguments, access, .output(archive), patience: .seconds(60)) } catch let
+            do {
+                return try await commands.runLocking(arguments, access, .output(archive), patience: .seconds(60))
+            } catch let
                 failure as ResticFailure where failure.isAboutLock
             {
                 // The store is read-only or full, or a host has died while it had the exclusive lock.
-                try await commands.run(["--no-lock"] + arguments, access, .output(archive))
+                return try await rereading(access) {
+                    try await commands.run(["--no-lock"] + arguments, access, .output(archive))
+                }
             }
         }
     }
@@ -142,6 +158,41 @@ package struct Restic: BackupEngine {
             try await commands.run(["--no-lock"] + arguments, access, .output(collect))
         }
         return (output.withLock { $0 }, warnings)
+    }
+
+    /// Repeats a read without a lock that has met damage, which may have been a deletion that moves the store's files.
+    private func rereading<T>(
+        _ access: BackupAccess, _ read: () async throws -> T, isDoubtful: (T) -> Bool = { _ in false }
+    )
+        async throws -> T
+    {
+        for _ in 1..<Self.mostReads {
+            do {
+                let result: T = try await read()
+                if !isDoubtful(result) { return result }
+            } catch let failure as ResticFailure where failure.kind == .damaged {}
+            do {
+                // It gets its lock when the deletion has ended.
+                try await commands.runLocking(["cat", "config"], access, patience: Self.deletionLimit)
+            } catch is ResticFailure {
+                // The store is read-only, and the next read says what else may be wrong.
+            }
+        }
+        return try await read()
+    }
+
+    /// The same as ``explained(_:_:)``, but a backup that has been deleted meanwhile is not a damaged one.
+    private func explained<T>(_ access: BackupAccess, reading stored: StoredBackup, _ body: () async throws -> T)
+        async throws -> T
+    {
+        do { return try await explained(access, body) } catch let error as CoveyError
+            where error.code == .corrupt || error.code == .failure
+        {
+            guard let listing = try? await list(access), listing.gap == nil,
+                !listing.backups.contains(where: { $0.backup.id == stored.backup.id })
+            else { throw error }
+            throw CoveyError.deletedMeanwhile(stored.backup.stack?.backup ?? stored.backup.id)
+        }
     }
 
     private func explained<T>(_ access: BackupAccess, _ body: () async throws -> T) async throws -> T {

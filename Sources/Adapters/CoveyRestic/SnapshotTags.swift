@@ -23,6 +23,8 @@ enum SnapshotTags {
     }
 
     private static let prefix = "covey."
+    /// Up to the year 9999, as the API's timestamps.
+    private static let instants: Range<Int64> = 0..<253_402_300_800_000
 
     static func tags(of backup: Backup, _ part: Part) -> [String] {
         let series =
@@ -38,7 +40,36 @@ enum SnapshotTags {
             "tenant=\(backup.tenant)", "taken=\(backup.takenAt.milliseconds)", "size=\(backup.size.bytes)",
             "scheduled=\(backup.scheduled)",
         ]
-        return (own + machine + series + (stack ?? [])).map { prefix + $0 }
+        let items: [String] =
+            backup.holds.map { "holds=\(text(of: $0))" } + backup.lacks.map { "lacks=\(text(of: $0))" }
+        let lineage: [String]? = backup.stack?.lineage.map { lineage in
+            ["parent=\(lineage.parent)"] + lineage.ancestors.map { "after=\($0.series)@\($0.until.milliseconds)" }
+        }
+        let all: [[String]] = [own, machine, series, stack ?? [], items, lineage ?? []]
+        return all.joined().map { prefix + $0 }
+    }
+
+    /// Its fields, with colons between them. restic splits a tag at its commas, so a field is in Base64.
+    private static func text(of item: BackupItem) -> String {
+        let fields: [String] = [item.name, item.id ?? "", String(item.reason?.prefix(300) ?? "")]
+        return ([item.kind.rawValue] + fields.map { Data($0.utf8).base64EncodedString() }).joined(separator: ":")
+    }
+
+    private static func item(_ text: String) -> BackupItem {
+        let parts: [Substring] = text.split(separator: ":", omittingEmptySubsequences: false)
+        func field(_ index: Int) -> String? {
+            let bytes: Data? = parts.dropFirst(index).first.flatMap { Data(base64Encoded: String($0)) }
+            return bytes.flatMap { $0.isEmpty ? nil : String(decoding: $0, as: UTF8.self) }
+        }
+        let kind: BackupItem.Kind = parts.first.flatMap { BackupItem.Kind(rawValue: String($0)) } ?? .vm
+        return BackupItem(kind, field(1) ?? "", id: field(2), reason: field(3))
+    }
+
+    private static func ancestor(_ text: String) -> BackupLineage.Ancestor? {
+        guard let series = BackupSeries(String(text.prefix(36))), let until = Int64(text.dropFirst(37)),
+            instants.contains(until)
+        else { return nil }
+        return BackupLineage.Ancestor(series: series, until: Timestamp(milliseconds: until))
     }
 
     /// Reads the output of `restic snapshots --json`. Snapshots of other programs are left out.
@@ -64,10 +95,9 @@ enum SnapshotTags {
             return tags.filter { $0.hasPrefix(start) }.map { String($0.dropFirst(start.count)) }
         }
         func value(_ name: String) -> String? { values(name).first }
-        // Up to the year 9999, as the API's timestamps.
         guard let id = value("backup").flatMap({ BackupID($0) }), let part = value("part").flatMap(Part.init),
             let tenant = value("tenant"),
-            let taken = value("taken").flatMap({ Int64($0) }), (0..<253_402_300_800_000).contains(taken),
+            let taken = value("taken").flatMap({ Int64($0) }), instants.contains(taken),
             let size = value("size").flatMap({ Int64($0) }), size >= 0
         else { return nil }
         let vmID = value("vm-id").flatMap { MachineID($0) }
@@ -76,6 +106,8 @@ enum SnapshotTags {
             takenAt: Timestamp(milliseconds: taken),
             size: ByteCount(size), scheduled: value("scheduled") == "true")
         backup.volumeIDs = values("volume").compactMap { VolumeID($0) }.sorted()
+        backup.holds = values("holds").map(item).distinct
+        backup.lacks = values("lacks").map(item).distinct
         backup.service = value("service")
         backup.position = value("position")
         if let name = value("stack"), let whole = value("stack-backup").flatMap({ BackupID($0) }),
@@ -83,6 +115,9 @@ enum SnapshotTags {
             let role = value("role").flatMap(StackBackupPart.Role.init)
         {
             backup.stack = StackBackupPart(name: name, backup: whole, series: series, role: role)
+            backup.stack?.lineage = value("parent").flatMap { BackupID($0) }.map {
+                BackupLineage(parent: $0, ancestors: values("after").compactMap(ancestor))
+            }
         }
         return backup.isOfMachine && (vmID == nil || backup.vm.isEmpty) ? nil : (backup, part)
     }

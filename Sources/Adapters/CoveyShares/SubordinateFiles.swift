@@ -55,7 +55,7 @@ package struct SubordinateFiles: Hashable, Sendable {
         let text = fileExists(file) ? String(decoding: try readFile(file, limit: 16 << 20), as: UTF8.self) : ""
         var found = [IDRange(inside: 0, outside: first, count: 1)]
         var next: UInt32 = 1
-        for range in Self.ranges(in: text, of: user, named: Self.name(of: user)) {
+        for range in Self.ranges(in: text, of: user, named: Self.account(of: user)?.name) {
             let count = min(range.count, Self.most + 1 - next)
             // One id outside is one inside, and nobody is given root.
             let overlaps = found.contains {
@@ -80,7 +80,7 @@ package struct SubordinateFiles: Hashable, Sendable {
         }
     }
 
-    private static func name(of user: UInt32) -> String? {
+    static func account(of user: UInt32) -> (name: String, home: String?)? {
         var entry = passwd()
         var found: UnsafeMutablePointer<passwd>?
         var buffer = [CChar](repeating: 0, count: 65536)
@@ -88,7 +88,7 @@ package struct SubordinateFiles: Hashable, Sendable {
         else {
             return nil
         }
-        return String(cString: name)
+        return withExtendedLifetime(buffer) { (String(cString: name), entry.pw_dir.map { String(cString: $0) }) }
     }
 }
 

@@ -51,11 +51,11 @@ extension Virtiofsd {
         for try await _ in signals { try await report(changed.use { exchange(&$0, with: []) }.sorted()) }
     }
 
-    private static func act(as folder: SharedFolder) throws {
+    static func act(as folder: SharedFolder) throws {
         try check("setresuid") { covey_act_as(folder.uid, folder.gid, folder.groups, folder.groups.count) }
     }
 
-    private static func source(_ served: ServedFolder, reading limit: Int?) throws -> ShareSource {
+    static func source(_ served: ServedFolder, reading limit: Int?) throws -> ShareSource {
         let place = FileDescriptor(owning: try check("open", served.path) { covey_locate(served.path) })
         let link = "/proc/self/fd/\(place.raw)"
         var facts = stat()

@@ -84,6 +84,10 @@ extension Daemon {
             })
         machineHost.settings.defaultMachine = defaultMachine(hasNetwork: await networking.host.facts().available)
         machineHost.backups = Restic(scratch: paths.layout.uploads)
+        machineHost.directories = ConfinedDirectories()
+        machineHost.ownDirectories = [
+            paths.state, paths.images, paths.kernels, paths.volumes, paths.machines, paths.run,
+        ]
         machineHost.reserve = paths.reserve
         machineHost.diskLeft = { try [paths.machines, paths.volumes].map(freeSpace).reduce(ByteCount(.max), min) }
         machineHost.settings.address = address

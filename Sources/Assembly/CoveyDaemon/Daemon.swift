@@ -201,6 +201,7 @@ package struct Daemon: Sendable {
             { try await controllers.run() }, { try await agent.run() }, { try await history.run() },
             { try await audit.run { try await repositories.nodes.store($0, of: identity.node) } },
         ]
+        loops.append { try await server.runDrills() }
         loops += telemetry.loops(server, state, member)
         if let url = settings.alertsWebhook {
             let webhook: Webhook = Webhook(url: url)

@@ -16,10 +16,11 @@ private struct LocalBackups: BackupGateway {
 
     func download(
         _ stored: StoredBackup, _ selection: BackupSelection, from access: BackupAccess, disks: SpoolToken,
-        kernel: SpoolToken?, progress: @escaping @Sendable (Int64) -> Void
+        kernel: SpoolToken?, directories: SpoolToken?, progress: @escaping @Sendable (Int64) -> Void
     ) async throws {
         try await reader.download(
-            stored, selection, from: access, disks: "\(disks)", kernel: kernel?.description, progress: progress)
+            stored, selection, from: access, disks: "\(disks)", kernel: kernel?.description,
+            directories: directories?.description, progress: progress)
     }
 
     func addVolume(_ index: Int, in disks: SpoolToken, _ metadata: Metadata<Volume>, format: VolumeFormat) async throws
@@ -29,5 +30,23 @@ private struct LocalBackups: BackupGateway {
 
     func installRootDisk(in disks: SpoolToken, of machine: MachineID, original: MachineID) async throws {
         try await reader.installRootDisk(in: "\(disks)", of: machine, original: original)
+    }
+
+    func examineDirectory(_ place: SharedFolder) async throws -> DirectoryState {
+        try await reader.examineDirectory(place)
+    }
+
+    func unpackDirectory(_ index: Int, in spool: SpoolToken, at place: SharedFolder, isFile: Bool, replaces: Bool)
+        async throws -> String?
+    {
+        try await reader.unpackDirectory(index, in: "\(spool)", at: place, isFile: isFile, replaces: replaces)
+    }
+
+    var drillFolder: String { reader.drillFolder }
+
+    func makeDrillDirectory(_ path: String) async throws { try await reader.makeDrillDirectory(path) }
+
+    func removeDrillDirectories(where isOver: @escaping @Sendable (String) -> Bool) async throws {
+        try await reader.removeDrillDirectories(where: isOver)
     }
 }

@@ -2,8 +2,11 @@
 
 #include <fcntl.h>
 #include <linux/openat2.h>
+#include <linux/securebits.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/fanotify.h>
+#include <sys/prctl.h>
 #include <sys/statfs.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -16,6 +19,17 @@
 int covey_act_as(uint32_t user, uint32_t group, const uint32_t *groups, size_t count) {
     if (syscall(SYS_setgroups, count, groups) != 0 || syscall(SYS_setresgid, -1, group, -1) != 0) return -1;
     return (int)syscall(SYS_setresuid, -1, user, -1);
+}
+
+int covey_create_files_as(uint32_t user, uint32_t group) {
+    if (syscall(SYS_prctl, PR_SET_SECUREBITS, SECBIT_NO_SETUID_FIXUP, 0, 0, 0) != 0) return -1;
+    syscall(SYS_setfsgid, group);
+    syscall(SYS_setfsuid, user);
+    return 0;
+}
+
+int covey_rename_new(const char *old, const char *fresh) {
+    return (int)syscall(SYS_renameat2, AT_FDCWD, old, AT_FDCWD, fresh, RENAME_NOREPLACE);
 }
 
 int covey_locate(const char *path) {

@@ -7,6 +7,8 @@ internal import Glibc
 package final class PackedFile: Sendable {
     /// What its head says.
     package let entry: TarEntry
+    /// Where its data is in the file.
+    package let sources: [TarEntry.Piece]
     private let file: FileDescriptor
     private let path: String
 
@@ -17,6 +19,17 @@ package final class PackedFile: Sendable {
         let size = try FileFacts(descriptor: opened.raw).size
         let pieces = try size == 0 ? nil : Packer.pieces(opened.raw, size: size, Array(path.utf8))
         entry = TarEntry(name: Array(name.utf8), kind: .file, mode: 0o600, size: size, pieces: pieces)
+        sources = entry.data
+        file = opened
+    }
+
+    /// Opens a file of which only some parts count, one after the other.
+    package init(_ path: String, parts: [Range<Int64>], as name: String) throws {
+        self.path = path
+        let opened: FileDescriptor = try openFile(path, [.readOnly, .noFollow])
+        entry = TarEntry(
+            name: Array(name.utf8), kind: .file, mode: 0o600, size: parts.reduce(0) { $0 + Int64($1.count) })
+        sources = parts.map { TarEntry.Piece(offset: $0.lowerBound, length: Int64($0.count)) }
         file = opened
     }
 

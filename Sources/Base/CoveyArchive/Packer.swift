@@ -70,6 +70,9 @@ package final class Packer {
     package var revise: (String) -> Revision = { _ in .keep }
     /// Whether holes are written as zeros. dockerd cannot save a layer that has sparse entries.
     var fillsHoles = false
+    /// What it packs a pass for.
+    weak var snapshot: FolderSnapshot?
+    private var offset: Int64 { position + Int64(filled) }
 
     /// A packer to a descriptor that blocks; it stays the caller's.
     package init(_ options: Options, to output: Int32) {
@@ -108,13 +111,30 @@ package final class Packer {
             let found = withPath(next) { fstatat(folder.descriptor, $0, &facts, AT_SYMLINK_NOFOLLOW) }
             if found != 0 {
                 // It went between the listing and now.
-                if errno == ENOENT { continue }
-                throw problem("reading", path)
+                guard errno == ENOENT else { throw problem("reading", path) }
+                snapshot?.discard(offset..<offset)
+                continue
             }
             if options.staysOnFileSystem, isMountedFile(facts, in: folder.descriptor) { continue }
             let name = folder.name + [47] + next
-            if try !entry(at: folder.descriptor, next, name: name, path: path, facts, follows: false) {
-                onNote(displayed(path) + Packer.socketNote)
+            if snapshot?.skips(name) == true {
+                guard facts.st_mode & S_IFMT == S_IFDIR else { continue }
+                let mode: UInt32 = facts.st_mode & 0o7777
+                try put(
+                    TarHeader.bytes(
+                        TarEntry(name: name + [47], kind: .folder, mode: mode, user: facts.st_uid, group: facts.st_gid))
+                )
+                continue
+            }
+            let start: Int64 = offset
+            do {
+                if try !entry(at: folder.descriptor, next, name: name, path: path, facts, follows: false) {
+                    onNote(displayed(path) + Packer.socketNote)
+                }
+            } catch let error as CoveyError where snapshot != nil && [.notFound, .conflict].contains(error.code) {
+                let key: [UInt64] = [UInt64(facts.st_dev), UInt64(facts.st_ino)]
+                if links[key] == name { links[key] = nil }
+                snapshot?.discard(start..<offset)
             }
         }
         try put(TarHeader.end)
@@ -210,6 +230,9 @@ package final class Packer {
             }
             links[key] = entry.name
         }
+        let start: Int64 = offset
+        if snapshot?.reuses(entry.name, facts, at: start) == true { return }
+        let readAt: Int = time(nil)
         let flags = O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY | (follows ? 0 : O_NOFOLLOW)
         let opened = withPath(own) { openat(parent, $0, flags) }
         guard opened >= 0 else { throw problem("reading", path) }
@@ -231,6 +254,7 @@ package final class Packer {
             stored += piece.length
         }
         try put([UInt8](repeating: 0, count: TarHeader.padding(after: stored)))
+        snapshot?.noteFile(entry.name, facts, in: start..<offset, readAt: readAt)
     }
 
     /// A file whose length the kernel does not know before it is read.

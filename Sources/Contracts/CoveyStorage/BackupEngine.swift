@@ -73,6 +73,8 @@ package struct BackupSelection: Sendable {
     package var root: ClosedRange<Int64>?
     /// By their positions in the archive.
     package var volumes: [Int: ClosedRange<Int64>] = [:]
+    /// The directories, by their positions too.
+    package var directories: [Int: ByteCount] = [:]
 
     /// Of nothing, which only checks the archive.
     package init() {}

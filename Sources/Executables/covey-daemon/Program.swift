@@ -1,6 +1,7 @@
 internal import CBuild
 internal import CoveyCLI
 internal import CoveyProxy
+internal import CoveyShares
 internal import Glibc
 
 /// The daemon, and the commands that work on its files. `covey` executes it with its own arguments.
@@ -18,6 +19,7 @@ struct DaemonMain {
         if let code = CommandLineProgram.refuseArgumentsThatAreNotText() { exit(code) }
         let arguments = Array(CommandLine.arguments.dropFirst())
         if arguments == [ProxyProgram.argument] { exit(await ProxyProgram.run()) }
+        if arguments == [DirectoryProgram.argument] { exit(DirectoryProgram.run()) }
         exit(
             await CommandLineProgram.run(
                 arguments: arguments, offline: OfflineProgram.actions))

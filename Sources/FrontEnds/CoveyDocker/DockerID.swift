@@ -19,7 +19,7 @@ extension Identifier {
 }
 
 /// Marks what the Docker API has created. Nothing else is listed as a container, or pruned.
-let dockerLabel = "covey.docker"
+let dockerLabel = DiscoveryLabel.container
 
 extension Metadata {
     var isDockers: Bool { labels[dockerLabel] != nil }
@@ -27,7 +27,7 @@ extension Metadata {
     var clientLabels: [String: String] {
         let own = [
             dockerLabel, Volume.anonymousLabel, Volume.tmpfsLabel, Volume.binderLabel, VolumeOptions.label,
-            Container.updatesLabel,
+            Container.updatesLabel, DiscoveryLabel.hidden,
         ]
         return labels.filter { !own.contains($0.key) }
     }

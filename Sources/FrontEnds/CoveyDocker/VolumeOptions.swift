@@ -15,7 +15,7 @@ struct VolumeOptions {
     }
 
     /// Holds them as JSON.
-    static let label = "covey.docker.options"
+    static let label = Volume.optionsLabel
     /// The disk of a volume that keeps its data elsewhere.
     private static let leastSize = ByteCount.mebibytes(16)
 

@@ -130,6 +130,11 @@ package final class APIServer: Sendable {
         }
     }
 
+    /// Runs the scheduled drills of backups until it is cancelled.
+    package func runDrills(clock: StoreClock = StoreClock()) async throws {
+        try await DrillScheduler(context: context, clock: clock, logger: logger).run()
+    }
+
     /// Serves front ends in this process while `body` runs.
     package func withInProcessAPI(_ body: (any InProcessAPI) async throws -> Void) async throws {
         let api = FrontEndAPI(access: context.access)

@@ -34,6 +34,8 @@ package struct ServerSettings: Sendable {
     package var secretKeys: NodeKeyRing?
     /// The largest request.
     package var largestMessage: ByteCount
+    /// How long all members of a drill's copy have to stay ready.
+    package var drillSettling: Duration = .seconds(15)
 
     /// Makes settings.
     package init(

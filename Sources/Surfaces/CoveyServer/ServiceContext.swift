@@ -33,6 +33,8 @@ package final class ServiceContext: Sendable {
     let replications = Turns<SnapshotID>()
     /// The stacks that are being restored on this node, by tenant and name.
     let stackRestores = Turns<String>()
+    /// The names of the copies with which this daemon is testing backups.
+    let drills: Guarded<Set<String>> = Guarded([])
     /// Where HTTP is served.
     let http: HTTPAddress
     let loginCodes = LoginCodes()

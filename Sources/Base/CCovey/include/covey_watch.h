@@ -9,6 +9,12 @@
 // used for anything else afterwards.
 int covey_act_as(uint32_t user, uint32_t group, const uint32_t *groups, size_t count);
 
+// Gives the calling thread these ids for files, and leaves it its capabilities.
+int covey_create_files_as(uint32_t user, uint32_t group);
+
+// renameat2(2) that refuses to replace anything.
+int covey_rename_new(const char *old, const char *fresh);
+
 // Finds a file without opening it (O_PATH), and without following the links of /proc to other processes' files.
 int covey_locate(const char *path);
 

@@ -54,11 +54,15 @@ extension VirtualMachine {
 }
 
 extension BackupStatus {
-    /// Adapts it to a schedule that has been set or removed. After a failure or in a new store, a backup is due at once.
+    /// Adapts it to a schedule that has been set or removed. A backup is due at once if the last one does not do.
     package mutating func follow(_ schedule: BackupSchedule?, after old: BackupSchedule?) {
         failedAt = nil
-        if schedule == nil { lastError = nil }
-        if schedule?.store != old?.store { scheduledAt = nil }
+        if schedule == nil {
+            lastError = nil
+            lacks = []
+        }
+        let hasOtherScope: Bool = schedule?.scope.include != old?.scope.include
+        if schedule?.store != old?.store || hasOtherScope || !lacks.isEmpty { scheduledAt = nil }
     }
 
     /// Makes the next scheduled backup due at once, because the store lacks the last one.

@@ -22,6 +22,12 @@ package struct Backup: Hashable, Codable, Sendable {
     package var service: String?
     /// The VM's place in its service or stack, which its successor takes.
     package var position: String?
+    /// Its members, the volumes that they write to, and its host directories.
+    @EmptyWhenAbsent package var holds: [BackupItem] = []
+    /// What its workload declares, and it does not have.
+    @EmptyWhenAbsent package var lacks: [BackupItem] = []
+    /// What no later backup of its series has, so that it never expires. Only a list has it.
+    @EmptyWhenAbsent package var heldFor: [BackupItem] = []
     /// Nil in a list.
     package var contents: BackupContents?
     /// Nil unless it is the backup of a stack, or a part of one. Only a VM's part has ``vm`` and ``vmID``.
@@ -54,6 +60,8 @@ package struct BackupContents: Hashable, Codable, Sendable {
     package var volumes: [BackupVolume]
     /// The secrets that the VM needs. It has only their names.
     @EmptyWhenAbsent package var secrets: [String] = []
+    /// In the order of their archives.
+    @EmptyWhenAbsent package var directories: [BackupDirectory] = []
 
     package init(image: String, kernel: String, rootDisk: ByteCount, volumes: [BackupVolume]) {
         self.image = image
@@ -91,6 +99,8 @@ package struct BackupRequest: Hashable, Codable, Sendable {
     /// The store's name.
     package var store: String
     package var scheduled: Bool
+    /// What the caller has named. The schedule's names count too.
+    package var scope: BackupScope?
 
     package init(machine: MachineID, store: String, scheduled: Bool) {
         self.machine = machine

@@ -20,6 +20,8 @@ package struct BackupManifest: VersionedManifest, Hashable {
     package var kernelDigest: String
     /// The networks that the VM was on.
     package var networks: [Network]
+    /// Nil if it is from a release that backed up no directories.
+    package var scope: BackupScope?
 
     package init(
         contents: BackupContents, architecture: Architecture, machine: VirtualMachine,
@@ -31,12 +33,5 @@ package struct BackupManifest: VersionedManifest, Hashable {
         self.configuration = configuration
         self.kernelDigest = kernelDigest
         self.networks = networks
-    }
-}
-
-extension MachineSpec {
-    /// What the VM has and its backups lack, for people.
-    package var omittedFromBackups: [String] {
-        shares.map { "the shared directory \($0.hostPath)" } + (scratch == nil ? [] : ["the scratch disk's contents"])
     }
 }

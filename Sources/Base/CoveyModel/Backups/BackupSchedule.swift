@@ -7,6 +7,13 @@ package struct BackupSchedule: Hashable, Codable, Sendable {
     package var everyMilliseconds: Int64
     /// How many scheduled backups stay.
     package var keep: Int
+    /// See ``BackupRetention``.
+    package var keepDaily: Int?
+    package var keepWeekly: Int?
+    /// Nil if a release that backed up no directories has set the schedule.
+    package var directories: BackupScope?
+    /// Only a stack's has one.
+    package var drill: DrillSchedule?
     /// When the schedule was set.
     package var since: Timestamp
     /// Backups from before this instant never expire. A restore of the cluster's state sets it.
@@ -44,20 +51,26 @@ package struct BackupSchedule: Hashable, Codable, Sendable {
     /// Whether another one makes and keeps the same backups.
     package func hasSettings(of other: BackupSchedule) -> Bool {
         store == other.store && everyMilliseconds == other.everyMilliseconds && keep == other.keep
+            && keepDaily == other.keepDaily && keepWeekly == other.keepWeekly && directories == other.directories
     }
 
-    /// Those of a store's complete backups that exceed ``keep``.
-    ///
-    /// - Parameters:
-    ///   - newest: The one that was just made, which stays even if a clock has gone back.
-    ///   - predecessors: Deleted VMs whose backups count too.
-    package func expired(among backups: [Backup], after newest: Backup, predecessors: Set<MachineID> = []) -> [BackupID]
-    {
-        backups
-            .filter { $0.vmID == newest.vmID || predecessors.contains($0.vmID) }
-            .filter { $0.scheduled && $0.tenant == newest.tenant && $0.id != newest.id }
-            .filter { $0.takenAt >= retainsBefore ?? $0.takenAt }
-            .sorted { $0.takenAt < $1.takenAt }
-            .dropLast(keep - 1).map(\.id)
+    package var retention: BackupRetention {
+        BackupRetention(last: keep, daily: keepDaily ?? 0, weekly: keepWeekly ?? 0, retainsBefore: retainsBefore)
+    }
+
+    package var scope: BackupScope {
+        var unnamed: BackupScope = BackupScope()
+        unnamed.needsNames = true
+        return directories ?? unnamed
+    }
+
+    var overdueMessage: String { "no scheduled backup has completed within \((every * 2).text)" }
+}
+
+extension BackupScope {
+    /// That of one backup: what its request names, and else what the schedule does.
+    package init(_ asked: BackupScope?, schedule: BackupSchedule?, isScheduled: Bool) {
+        self = (schedule?.scope ?? BackupScope()).merging(asked ?? BackupScope())
+        needsNames = needsNames && isScheduled
     }
 }

@@ -13,15 +13,28 @@ package struct BackupStatus: Hashable, Codable, Sendable {
     /// Why the last attempt failed; nil if it succeeded.
     package var lastError: CoveyError?
     package var failedAt: Timestamp?
+    /// What the newest scheduled backup lacks.
+    @EmptyWhenAbsent package var lacks: [BackupItem] = []
 
     package init() {}
 
-    package mutating func noteSuccess(of backup: Backup) {
-        lastBackup = backup.id
-        takenAt = backup.takenAt
-        lastError = nil
+    /// Why its backups need attention, as the reason and the message of a condition.
+    package var problem: (reason: String, message: String)? {
+        if let lastError { return ("Failed", "the last backup failed: \(lastError.message)") }
+        return lacks.isEmpty ? nil : ("Incomplete", "the last scheduled backup lacks \(lacks.text)")
+    }
+
+    /// Records a backup that is in its store. One that lacks something counts for the schedule, but is no success.
+    package mutating func note(_ backup: Backup) {
+        if backup.lacks.isEmpty {
+            lastBackup = backup.id
+            takenAt = backup.takenAt
+        }
+        lastError = backup.scheduled ? nil : backup.incompleteness
         failedAt = nil
-        if backup.scheduled { scheduledAt = backup.takenAt }
+        guard backup.scheduled else { return }
+        scheduledAt = backup.takenAt
+        lacks = backup.lacks
     }
 
     package mutating func noteFailure(_ error: CoveyError, at now: Timestamp) {
@@ -52,12 +65,10 @@ extension VirtualMachine {
         func condition(_ state: Condition.State, _ reason: String, _ message: String) -> Condition {
             Condition(type: .backedUp, state: state, reason: reason, message: message, since: now)
         }
-        if let error = status.backup?.lastError {
-            return condition(.no, "Failed", "the last backup failed: \(error.message)")
-        }
+        if let problem = status.backup?.problem { return condition(.no, problem.reason, problem.message) }
         guard let schedule = spec.backups else { return nil }
         if isBackupOverdue(at: now) {
-            return condition(.no, "Overdue", "no scheduled backup has completed within \((schedule.every * 2).text)")
+            return condition(.no, "Overdue", schedule.overdueMessage)
         }
         guard status.backup?.scheduledAt != nil else { return nil }
         return condition(.yes, "Current", "it is backed up to store \(schedule.store) every \(schedule.every.text)")

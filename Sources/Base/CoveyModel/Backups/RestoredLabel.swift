@@ -6,6 +6,8 @@ package enum RestoredLabel {
     package static let configurationDigest = "covey.restored-id"
     /// On an image that had no OCI configuration: its ``Image/contentKey``, which serves the same purpose.
     package static let contentKey = "covey.restored-key"
+    /// On a network: the name of the VM's copy that it was created for.
+    package static let copy: String = "covey.restored-copy"
     /// On a volume: the name that a restored one has taken over.
     package static let replaced = "covey.replaced"
 }

@@ -5,14 +5,22 @@ package struct RestoredMachine: Sendable {
     package private(set) var notes: [String] = []
     /// Whether the root disk has the request's files, perhaps changed since, so that they must not be written again.
     package let hasFiles: Bool
+    /// Whether it has another name than the original.
+    package let isCopy: Bool
+    /// Whether it must stay stopped: without its directories, a database would start on an empty one.
+    package let lacksDirectory: Bool
 
-    /// The VM as it was, but stopped, and without anything that deletes it or gives it access to the host.
-    package init(_ manifest: BackupManifest, name: String, isInCluster: Bool) {
+    /// The VM as it was, but stopped, and without anything that deletes it or gives it access to the host,
+    /// except its directories.
+    package init(_ manifest: BackupManifest, name: String, isInCluster: Bool, terms: RestoreTerms = RestoreTerms()) {
         let original = manifest.machine
         let spec = original.spec
         // A copy beside the original must not take its place in a stack, or its DNS names.
         let isReplacement = name == original.metadata.name && spec.service == nil
         hasFiles = original.status.hasFiles == true || original.status.copiedFrom != nil
+        isCopy = name != original.metadata.name
+        let shares: (kept: [SharedFolder], dropped: [SharedFolder]) = terms.shares(of: original)
+        lacksDirectory = !shares.dropped.allSatisfy(\.isHostSetting)
         request = MachineRequest(settingsOf: spec)
         request.name = name
         request.noStart = true
@@ -33,16 +41,21 @@ package struct RestoredMachine: Sendable {
         request.placement.node = nil
         request.placement.nodeID = nil
         if request.placement.strategy == .manual { request.placement.strategy = nil }
+        request.shares = shares.kept
 
-        notes = spec.omittedFromBackups.map { "a backup does not have \($0)" }
-        if let service = spec.service, !request.clusterPorts.isEmpty {
+        notes = shares.dropped.map { "the shared directory \($0.hostPath) is dropped" }
+        if spec.scratch != nil { notes.append("its scratch disk is empty") }
+        if isCopy { notes += request.confine(copyOf: spec, isService: false, terms) }
+        if let service = spec.service, !isCopy, !request.clusterPorts.isEmpty {
             note(unpublished: request.clusterPorts, because: "they belong to service \(service.name)")
             request.clusterPorts = []
         }
         if spec.runtime?.dockerSocket != nil { notes.append("the Docker socket is not restored") }
         if spec.kernelSharing?.targets.isEmpty == false { notes.append("it joins no other container's namespace") }
-        if spec.isHighlyAvailable, !isInCluster { notes.append("failover is off, since this host is in no cluster") }
-        if spec.backups != nil || spec.snapshots != nil {
+        if spec.isHighlyAvailable, !isInCluster, !isCopy {
+            notes.append("failover is off, since this host is in no cluster")
+        }
+        if spec.backups != nil && !terms.options.keeps.contains(.backups) || spec.snapshots != nil {
             notes.append("its schedules are not restored: see covey backup schedule and covey snapshot schedule")
         }
     }

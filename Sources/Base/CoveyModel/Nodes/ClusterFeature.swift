@@ -45,6 +45,8 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case stackForks = "stack-forks"
     /// Protecting volumes against deletion.
     case protectedVolumes = "protected-volumes"
+    /// Host directories in backups, daily and weekly retention, the lineage of series, and drills.
+    case completeBackups = "complete-backups"
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

@@ -20,8 +20,8 @@ package struct AppliedValues: Hashable, Codable, Sendable {
         throw CoveyError(.invalid, "the keys of the stack take more than \(Self.limit)", remedy: "split the stack")
     }
 
-    /// The same for a restored stack, or for a fork, whose members publish their ports on free ones.
-    package func renamed(_ names: StackNames, isFork: Bool, keepsClusterPorts: Bool = false) -> AppliedValues {
+    /// The same for a restored or forked stack. The members of a copy publish their ports on free ones.
+    package func renamed(_ names: StackNames, keepsClusterPorts: Bool = false) -> AppliedValues {
         var renamed = AppliedValues()
         for (resource, old) in resources {
             let kind = Self.kind(of: resource)
@@ -35,7 +35,7 @@ package struct AppliedValues: Hashable, Codable, Sendable {
                 keys["networks"] = old["networks"]?.map { Self.networks($0, ofCopyOf: name, names) }
                 let ofCluster: [String] = old["clusterPorts"] ?? []
                 let ofHost: [String] = (old["ports"] ?? []) + (keepsClusterPorts ? [] : ofCluster)
-                keys["ports"] = isFork ? Self.free(ofHost, keepsAddress: false) : nil
+                keys["ports"] = Self.free(ofHost, keepsAddress: false)
                 keys["clusterPorts"] = keepsClusterPorts ? Self.free(ofCluster, keepsAddress: true) : nil
             }
             let newName =

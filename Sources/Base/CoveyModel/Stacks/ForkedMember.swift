@@ -17,7 +17,8 @@ package struct ForkedMember: Sendable {
     package init(of original: VirtualMachine, _ names: StackNames, _ options: StackForkOptions, proxied: Set<String>) {
         self.original = original
         name = names.name(original.metadata.name)
-        labels = names.labels(ofMember: original.metadata.labels)
+        let renamed: [String: String] = names.labels(ofMember: original.metadata.labels)
+        labels = options.keeps.contains(.labels) ? renamed : renamed.hiddenFromDiscovery
         starts = original.isRunningOrStarting || original.spec.sleeps
         spec = MachineClone(of: original).spec
         let old = original.spec
@@ -58,21 +59,15 @@ package struct ForkedMember: Sendable {
     private mutating func note(_ text: String) { notes.append("vm \(name): \(text)") }
 
     private mutating func drop(secrets proxied: Set<String>) {
-        let dropped = spec.secretNames.filter(proxied.contains)
-        guard !dropped.isEmpty else { return }
-        spec.runtime?.secrets.removeAll { proxied.contains($0.secret) }
-        spec.runtime?.headers.removeAll { !proxied.isDisjoint(with: $0.secrets) }
-        note("it lacks the secrets with hosts (\(dropped.joined(separator: ", "))); --keep secrets grants them")
+        let old: MachineSpec = original.spec
+        if let text = spec.runtime?.drop(secrets: proxied, of: old) { note(text) }
     }
 
     /// A cluster port keeps its number here, so that those that shared one get the same.
     private mutating func takePorts(keepsClusterPorts: Bool) {
         let old = original.spec
         if keepsClusterPorts { spec.clusterPorts = old.clusterPorts }
-        for port in old.declaredPorts + (keepsClusterPorts ? [] : old.clusterPorts) {
-            let own = PublishedPort(hostPort: 0, guestPort: port.guestPort, transport: port.transport)
-            if !spec.ports.contains(own) { spec.ports.append(own) }
-        }
+        spec.ports = old.loopbackPorts(withClusterPorts: !keepsClusterPorts)
     }
 
     private mutating func takeProtection(_ options: StackForkOptions) {

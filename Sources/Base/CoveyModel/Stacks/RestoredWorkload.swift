@@ -1,4 +1,4 @@
-/// The request that creates a VM or a service of a stack's backup again, without anything that gives it access to the host.
+/// The request that creates a VM or a service of a stack's backup again, with no access to the host but its directories.
 package struct RestoredWorkload: Sendable {
     /// The VM, or the service's template.
     @Boxed package private(set) var original: VirtualMachine
@@ -15,20 +15,22 @@ package struct RestoredWorkload: Sendable {
     package private(set) var after: [String] = []
     /// What differs from the original, for people.
     package private(set) var notes: [String] = []
-    private var isHeldBack = false
+    /// Whether it was running, and lacks something.
+    package private(set) var isHeldBack = false
 
     package var reference: ResourceReference { ResourceReference(service == nil ? "vm" : "service", name) }
 
     /// All of a stack, each after those that it waits for.
     ///
     /// - Parameter node: The node that gets the data.
-    package static func all(of manifest: StackManifest, names: StackNames, on node: Node, isInCluster: Bool)
-        -> [RestoredWorkload]
-    {
+    package static func all(
+        of manifest: StackManifest, names: StackNames, on node: Node, isInCluster: Bool,
+        terms: RestoreTerms = RestoreTerms()
+    ) -> [RestoredWorkload] {
         let machines = manifest.machines.filter { $0.resource.spec.service == nil }
         var waiting =
-            machines.map { RestoredWorkload($0.resource, nil, part: $0.part, manifest, names) }
-            + manifest.services.map { RestoredWorkload($0.template, $0, part: nil, manifest, names) }
+            machines.map { RestoredWorkload($0.resource, nil, part: $0.part, manifest, names, terms) }
+            + manifest.services.map { RestoredWorkload($0.template, $0, part: nil, manifest, names, terms) }
         waiting.sort { $0.original.metadata.id < $1.original.metadata.id }
         var ordered: [RestoredWorkload] = []
         while !waiting.isEmpty {
@@ -46,17 +48,18 @@ package struct RestoredWorkload: Sendable {
 
     private init(
         _ original: VirtualMachine, _ service: ReplicatedService?, part: BackupID?, _ manifest: StackManifest,
-        _ names: StackNames
+        _ names: StackNames, _ terms: RestoreTerms
     ) {
         let spec = original.spec
         self.part = part
         name = names.name(original.metadata.name)
         starts = service.map { $0.spec.replicas > 0 } ?? (!original.status.phase.holdsNothing || original.willRunAgain)
+        if terms.startsAll, service == nil { starts = true }
         self.original = original
         self.service = service
         request = MachineRequest(repeating: original)
         request.name = name
-        request.labels = names.labels(original.metadata.labels)
+        request.labels = names.labels(ofRestored: original.metadata.labels, isMember: true)
         request.noStart = service == nil
         request.ttl = nil
         request.onExpiry = nil
@@ -76,8 +79,8 @@ package struct RestoredWorkload: Sendable {
         }
         after = manifest.declaration.dependencies(of: original, among: manifest.machines.map(\.resource))
             .map(names.name).filter { [name] in $0 != name }
-        dropHostAccess()
-        if names.isCopy { dropPorts(because: "they belong to the original") }
+        dropHostAccess(terms)
+        if names.isCopy { for text in request.confine(copyOf: spec, isService: service != nil, terms) { note(text) } }
         if spec.expiresAt != nil { note("its TTL is dropped") }
         if spec.scratch != nil { note("its scratch disk is empty") }
     }
@@ -104,11 +107,12 @@ package struct RestoredWorkload: Sendable {
         starts = false
     }
 
-    private mutating func dropHostAccess() {
-        for share in request.shares { noteLoss("the shared directory \(share.hostPath) is dropped") }
+    private mutating func dropHostAccess(_ terms: RestoreTerms) {
+        let shares: (kept: [SharedFolder], dropped: [SharedFolder]) = terms.shares(of: original)
+        for share in shares.dropped { noteLoss("the shared directory \(share.hostPath) is dropped") }
         // Without its directories, a database would start on an empty one.
-        if !request.shares.isEmpty { holdBack(because: "it lacks a shared directory") }
-        request.shares = []
+        if !shares.dropped.allSatisfy(\.isHostSetting) { holdBack(because: "it lacks a shared directory") }
+        request.shares = shares.kept
         if request.runtime?.dockerSocket != nil { noteLoss("the Docker socket is dropped") }
         if request.runtime?.reachesHost == true { noteLoss("its access to the host is dropped") }
         request.runtime?.dockerSocket = nil
@@ -117,7 +121,7 @@ package struct RestoredWorkload: Sendable {
 
     /// Gives up the rules that the node of its data cannot follow.
     private mutating func place(on node: Node, isInCluster: Bool) {
-        let isFree = isInCluster && service != nil && request.volumes.isEmpty
+        let isFree = isInCluster && service != nil && request.volumes.isEmpty && request.shares.isEmpty
         var placement = request.placement
         if let wanted = placement.node, wanted != node.metadata.name {
             note("it is no longer tied to node \(wanted)")
@@ -132,7 +136,7 @@ package struct RestoredWorkload: Sendable {
             note("its spread is no longer required, since all data is on one node")
             for index in placement.spread.indices { placement.spread[index].required = false }
         }
-        if !isInCluster, original.spec.isHighlyAvailable {
+        if !isInCluster, original.spec.isHighlyAvailable, placement.onPartition != nil {
             note("it can fail over only once this host is in a cluster")
         }
         request.placement = placement

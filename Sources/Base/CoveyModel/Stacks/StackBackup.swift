@@ -15,6 +15,8 @@ package struct StackBackupPart: Hashable, Codable, Sendable {
     package var backup: BackupID
     package var series: BackupSeries
     package var role: Role
+    /// Nil unless the stack was restored, and for the other parts.
+    package var lineage: BackupLineage?
 
     package init(name: String, backup: BackupID, series: BackupSeries, role: Role) {
         self.name = name
@@ -53,6 +55,8 @@ package struct StackBackupRequest: Hashable, Codable, Sendable {
     /// The store's name.
     package var store: String
     package var scheduled: Bool
+    /// What the caller has named; in a share, also what the schedule has.
+    package var scope: BackupScope?
     /// Nil for the leading operation.
     package var share: Share?
 
@@ -94,24 +98,4 @@ extension Backup {
 
     /// Whether it has the disks and the manifest of one VM.
     package var isOfMachine: Bool { stack == nil || stack?.role == .machine }
-}
-
-extension BackupSchedule {
-    /// Those of a store's complete backups of whole stacks that exceed ``keep``. The last one with a volume stays, since
-    /// the stack may have lost that.
-    ///
-    /// - Parameter newest: The one that was just made, which stays even if a clock has gone back.
-    package func expiredStacks(among backups: [Backup], after newest: Backup) -> [BackupID] {
-        let older = backups.filter { backup in
-            backup.isOfWholeStack && backup.stack?.series == newest.stack?.series && backup.tenant == newest.tenant
-                && backup.scheduled && backup.id != newest.id && backup.takenAt >= retainsBefore ?? backup.takenAt
-        }
-        var saved = Set(newest.volumeIDs)
-        var expired: [BackupID] = []
-        for (index, backup) in older.sorted(by: { $0.takenAt > $1.takenAt }).enumerated() {
-            if index >= keep - 1, saved.isSuperset(of: backup.volumeIDs) { expired.append(backup.id) }
-            saved.formUnion(backup.volumeIDs)
-        }
-        return expired
-    }
 }

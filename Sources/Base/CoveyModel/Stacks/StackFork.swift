@@ -1,6 +1,6 @@
 /// What the copy of a stack knows about its fork.
 package struct StackFork: Hashable, Codable, Sendable {
-    /// The stack that it was forked from.
+    /// The stack that it was forked or restored from.
     package var original: String
     package var requestID: String
     /// Set until the copy is whole. The daemon that makes it keeps moving this; once it passes, the copy is removed.
@@ -11,6 +11,10 @@ package struct StackFork: Hashable, Codable, Sendable {
     package var boundary = StackBoundary()
     /// The names of the VMs that the fork creates.
     package var machines: Set<String> = []
+    /// Whether its containers show the labels that others discover them by.
+    @FalseWhenAbsent package var keepsLabels: Bool = false
+    /// Whether a drill has restored it. It then expires without the trash.
+    @FalseWhenAbsent package var isDrill: Bool = false
 
     package init(of original: String, requestID: String) {
         self.original = original
@@ -60,7 +64,7 @@ extension SharedFolder {
     package var holdsData: Bool { !readOnly && !isHostSetting }
 
     /// Whether it is, contains or is inside a host directory.
-    fileprivate func overlaps(_ directory: String) -> Bool {
+    package func overlaps(_ directory: String) -> Bool {
         let own = hostPath.split(separator: "/")
         let other = directory.split(separator: "/")
         return own.starts(with: other) || other.starts(with: own)
@@ -141,6 +145,11 @@ extension StackRecord {
             .conflict, "stack \(metadata.name) has a TTL, which would delete an existing VM or service that joins it",
             remedy: "remove the TTL first: covey stack set \(metadata.name) --ttl none",
             resource: ResourceReference("stack", metadata.name))
+    }
+
+    /// The labels that a new VM gets in it.
+    package func labels(for wanted: [String: String]) -> [String: String] {
+        spec.fork?.keepsLabels == false ? wanted.hiddenFromDiscovery : wanted
     }
 
     /// Keeps a new or changed VM of a copy from its original. Errors: ``ErrorCode/denied``, ``ErrorCode/conflict``.

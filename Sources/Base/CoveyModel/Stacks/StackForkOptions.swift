@@ -1,8 +1,8 @@
 /// How a stack is forked.
-package struct StackForkOptions: Hashable, Sendable {
+package struct StackForkOptions: CopyOptions, Hashable {
     /// What a copy lacks unless it is asked for.
     package enum Grant: String, CaseIterable, Sendable {
-        case egress, secrets, replicas, backups
+        case egress, secrets, replicas, backups, labels
         case clusterPorts = "cluster-ports"
     }
 
@@ -25,26 +25,7 @@ package struct StackForkOptions: Hashable, Sendable {
         try Names.checkLabel(name, kind: "stack")
         if let ttl { try MachineLife.check(ttl, "--ttl") }
         if let idle { try MachineLife.check(idle, "--idle") }
-        try egress?.check()
-        guard egress == nil || !keeps.contains(.egress) else {
-            throw CoveyError(.invalid, "--egress and --keep egress contradict each other", remedy: "omit one of them")
-        }
-        for path in Array(directories.keys) + directories.values {
-            let parts = path.split(separator: "/")
-            guard path.hasPrefix("/"), !parts.isEmpty, !parts.contains(".."), !parts.contains(".") else {
-                throw CoveyError(
-                    .invalid, "the directory \"\(path)\" is not an absolute path", remedy: "write --dir /OLD=/NEW")
-            }
-        }
-    }
-
-    /// Where the copy has a path of the host; nil if it has the same.
-    package func replacement(for path: String) -> String? {
-        let parts = path.split(separator: "/")
-        let matches = directories.map { (old: $0.key.split(separator: "/"), new: $0.value.split(separator: "/")) }
-            .filter { parts.starts(with: $0.old) }
-        guard let match = matches.max(by: { $0.old.count < $1.old.count }) else { return nil }
-        return "/" + (match.new + parts.dropFirst(match.old.count)).joined(separator: "/")
+        try checkCopy()
     }
 }
 

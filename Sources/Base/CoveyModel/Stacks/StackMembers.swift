@@ -17,6 +17,9 @@ package struct StackMembers: Sendable {
     /// Those that it has created, and those that it is on.
     package private(set) var networks: [Network] = []
 
+    /// The VMs and services that it declares, and that exist, even if they are no members.
+    private(set) var existing: Set<String> = []
+
     /// Without members.
     package init(name: String) { self.name = name }
 
@@ -30,6 +33,12 @@ package struct StackMembers: Sendable {
 
     /// Its VMs, and the templates of its services.
     package var specs: [MachineSpec] { machines.map(\.spec) + services.map(\.spec.current.machine) }
+
+    /// The node with most of its VMs.
+    package func leader(among present: Set<NodeID>) -> NodeID? {
+        let nodes: [NodeID] = (machines + replicas).compactMap(\.status.node).filter(present.contains).sorted()
+        return nodes.max { first, second in nodes.count { $0 == first } < nodes.count { $0 == second } }
+    }
 
     /// Sorts a tenant's resources into stacks, by name.
     package static func all(
@@ -57,6 +66,9 @@ package struct StackMembers: Sendable {
             stack.replicas += machines.filter { $0.spec.service?.id == service.metadata.id }
             stacks[name] = stack
         }
+        let names: [String] =
+            machines.filter { !$0.spec.deleting }.map(\.metadata.name) + services.map(\.metadata.name)
+        for name in names { if let stack = declarers[name] { stacks[stack]?.existing.insert(name) } }
         return stacks.values.sorted { $0.name < $1.name }.map { stack in
             let declared = records.first { $0.metadata.name == stack.name }?.spec.declaration.volumes ?? []
             return stack.adding(volumes, declared: declared, networks)
@@ -95,7 +107,7 @@ extension [String: String] {
 
 extension VirtualMachine {
     /// False for a VM that something else creates again, or that ends by itself.
-    fileprivate var isStackMember: Bool {
+    package var isStackMember: Bool {
         spec.service == nil && spec.task == nil && spec.pool == nil && !spec.removeWhenStopped && !spec.deleting
             && metadata.labels[ComposeLabel.oneOff] != "True"
     }

@@ -31,7 +31,7 @@ package struct StackNames: Sendable {
         return name(service) + old.dropFirst(service.count)
     }
 
-    package func labels(_ old: [String: String]) -> [String: String] {
+    private func labels(_ old: [String: String]) -> [String: String] {
         guard isCopy else { return old }
         var labels = old
         for key in [Metadata<VirtualMachine>.stackLabel, ComposeLabel.project] where old[key] != nil {
@@ -54,11 +54,19 @@ package struct StackNames: Sendable {
         labels(ofMember: old).filter { $0.key != ComposeLabel.configurationHash }
     }
 
-    package func declaration(_ old: StackDeclaration) -> StackDeclaration {
+    /// The labels of what a restore creates. All of a copy belongs to it, so that it is removed with it.
+    package func labels(ofRestored old: [String: String], isMember: Bool) -> [String: String] {
+        guard isCopy else { return old }
+        var new: [String: String] = isMember ? labels(ofMember: old) : labels(ofPart: old)
+        new[ReplicatedService.label] = old[ReplicatedService.label].map(name)
+        return new
+    }
+
+    package func declaration(_ old: StackDeclaration, keepsClusterPorts: Bool = false) -> StackDeclaration {
         var declaration = StackDeclaration()
         for (workload, after) in old.workloads { declaration.workloads[name(workload)] = after.map(name) }
         declaration.volumes = old.volumes.map(volume)
-        declaration.applied = old.applied?.renamed(self, isFork: false)
+        declaration.applied = old.applied?.renamed(self, keepsClusterPorts: keepsClusterPorts)
         return declaration
     }
 }

@@ -11,11 +11,13 @@ package struct StackRecord: Hashable, Codable, Sendable {
     }
 }
 
-/// Names the backups that one schedule counts. It is the id of the stack's first record, which a restore carries on.
+/// Names the backups that one schedule counts. It is the id of the stack's record; a restore begins a new one.
 package typealias BackupSeries = Identifier<StackRecord>
 
 package struct StackSpec: Hashable, Codable, Sendable {
     package var series: BackupSeries
+    /// Nil unless it was restored.
+    package var lineage: BackupLineage?
     package var declaration = StackDeclaration()
     package var backups: BackupSchedule?
     /// Set from the beginning of a restore until the stack has started.
@@ -32,6 +34,10 @@ package struct StackStatus: Hashable, Codable, Sendable {
     package var backup = BackupStatus()
     /// The backup that was last requested.
     package var operation: OperationID?
+    /// Nil before the first drill.
+    package var drill: DrillStatus?
+    /// The VMs and volumes that were lost with their nodes, until a backup finds them again.
+    @EmptyWhenAbsent package var lost: [BackupItem] = []
 
     package init() {}
 }
@@ -79,6 +85,10 @@ package struct StackRestoreProgress: Hashable, Codable, Sendable {
     package var volumes: [String: VolumeID] = [:]
     /// The VMs, services and volumes that existed, and are left alone.
     package var kept: [ResourceReference] = []
+    /// The host directories that it has written.
+    @EmptyWhenAbsent package var directories: [String] = []
+    /// The earlier backups that it takes lacking members from.
+    @EmptyWhenAbsent package var earlier: [BackupID] = []
 
     package init(backup: BackupID, node: NodeID) {
         self.backup = backup

@@ -19,6 +19,8 @@ package struct StackSummary: Hashable, Codable, Sendable {
     package var backups: BackupSchedule?
     /// Nil before the first attempt.
     package var backup: BackupStatus?
+    /// Nil before the first drill.
+    package var drill: DrillStatus?
     /// Why it or its backups need attention.
     package var warning: String?
 
@@ -40,6 +42,7 @@ package struct StackSummary: Hashable, Codable, Sendable {
         expiresAt = record.spec.fork?.expiresAt
         backups = record.spec.backups
         backup = record.status.backup == BackupStatus() ? nil : record.status.backup
+        drill = record.status.drill
         if let obstacle = record.spec.removal?.obstacle {
             warning =
                 "its removal waits, since \(obstacle); to delete the data: covey stack rm \(name) --volumes --purge"
@@ -51,10 +54,9 @@ package struct StackSummary: Hashable, Codable, Sendable {
             warning = "its TTL has expired, but volume \(kept.metadata.name) is protected against deletion"
         } else if record.spec.restore != nil {
             warning = "its restore is unfinished, and no backup is made until it is repeated"
-        } else if let error = backup?.lastError {
-            warning = "the last backup failed: \(error.message)"
-        } else if let schedule = backups, record.isBackupOverdue(at: now, members: members) {
-            warning = "no scheduled backup has completed within \((schedule.every * 2).text)"
+        } else {
+            let messages: [String] = record.troubles(among: members, at: now).map(\.message)
+            warning = messages.isEmpty ? nil : messages.joined(separator: "; ")
         }
     }
 }

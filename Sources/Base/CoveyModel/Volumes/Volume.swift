@@ -13,6 +13,8 @@ package struct Volume: Hashable, Codable, Sendable {
     package static let tmpfsLabel = "covey.tmpfs"
     /// Has the uid of whoever made a volume stand for a host directory. Nobody else can set it.
     package static let binderLabel = "covey.binder"
+    /// The options that a Docker client has given it, as JSON.
+    package static let optionsLabel: String = "covey.docker.options"
 
     /// Puts the parts together.
     package init(metadata: Metadata<Volume>, spec: VolumeSpec, status: VolumeStatus) {

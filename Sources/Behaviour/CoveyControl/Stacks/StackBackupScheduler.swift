@@ -27,7 +27,7 @@ struct StackBackupScheduler: Sendable {
                     wait = min(wait, Self.supervisionInterval)
                     continue
                 }
-                guard let due = record.nextBackup(at: now())?.since(now()) else { continue }
+                guard let due = try await nextBackup(of: record)?.since(now()) else { continue }
                 if due <= .zero { try await request(record) }
                 wait = min(wait, Self.longestWait, due > .zero ? due : Self.longestWait)
             }
@@ -36,13 +36,25 @@ struct StackBackupScheduler: Sendable {
         }
     }
 
+    /// It is due at once when a member or a volume is back that the last one lacks.
+    private func nextBackup(of record: StackRecord) async throws -> Timestamp? {
+        guard let regular = record.nextBackup(at: now()) else { return nil }
+        let lacked: [BackupItem] = record.status.backup.lacks.filter { $0.kind != .directory }
+        guard !lacked.isEmpty, record.status.backup.failedAt == nil else { return regular }
+        let members: StackMembers = try await repositories.stacks.members(
+            Tenant(record.metadata.tenant), record.metadata.name)
+        let present: Set<NodeID> = try await repositories.nodes.present().union([node])
+        let lacking: [BackupItem] = members.missing(by: record, except: nil) + members.unreachable(present: present)
+        return lacked.allSatisfy { lacking.contains($0.kind, $0.name) } ? regular : min(regular, now())
+    }
+
     private func request(_ seen: StackRecord) async throws {
         let stacks = repositories.stacks
         let tenant = try Tenant(seen.metadata.tenant)
         let name = seen.metadata.name
         // A backup's result is stored before its operation ends.
         guard let record = try await stacks.record(tenant, name), let schedule = record.spec.backups,
-            let due = record.nextBackup(at: now()), due <= now()
+            let due = try await nextBackup(of: record), due <= now()
         else { return }
         // Backups of a stack that was taken down would push its history out.
         let members = try await stacks.members(tenant, name)

@@ -49,11 +49,12 @@ struct StackRemover: Sendable {
         guard let fork = record.spec.fork, let end = fork.deadline ?? fork.expiresAt else { return Self.resync }
         guard end <= now() else { return min(end.since(now()), Self.longestWait) }
         let isExpired = fork.deadline == nil
+        let reason: DeletionReason = isExpired && !fork.isDrill ? .expired : .failedCreation
         let name = record.metadata.name
         let tenant = try Tenant(record.metadata.tenant)
         let belongings = isExpired ? try await stacks.belongings(of: name, in: tenant) : StackBelongings()
         try await stacks.requestRemoval(
-            of: name, in: tenant, with: belongings, because: isExpired ? .expired : .failedCreation
+            of: name, in: tenant, with: belongings, because: reason, disposal: fork.isDrill ? .purge : .keep
         ) { $0.spec.fork == fork }
         return Self.longestWait
     }

@@ -39,6 +39,10 @@ package struct MachineHost: Sendable {
     package var fetcher: (any ArtifactFetcher)?
     /// Reads and writes backup stores; nil refuses backups.
     package var backups: (any BackupEngine)?
+    /// Reads and writes host directories for backups; nil leaves them lacking.
+    package var directories: (any HostDirectories)?
+    /// Where Covey keeps its own files.
+    package var ownDirectories: [String] = []
     /// Sends VMs to other nodes; nil outside a cluster.
     package var peers: (any MachinePeers)?
     /// Keeps the fence deadline; nil outside a cluster.

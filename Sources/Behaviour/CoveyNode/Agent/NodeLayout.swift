@@ -53,6 +53,8 @@ package struct NodeLayout: Hashable, Sendable {
     var inventory: String { "\(machines)/.inventory" }
     /// The files of ``DiskCopies``.
     var diskCopies: String { "\(machines)/.disk-copies" }
+    /// The private host directories of the copies that test backups.
+    var drills: String { "\(machines)/.drills" }
     /// Snapshots of machines.
     var snapshots: String { "\(machines)/.snapshots" }
     /// The memory of a snapshot, as ``KeptMemory``.

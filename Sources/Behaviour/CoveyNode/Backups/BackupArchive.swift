@@ -11,14 +11,18 @@ struct BackupArchive: Sendable {
     static let modules = "tools.ext4"
     /// By its position in the manifest.
     static func volume(_ index: Int) -> String { "volume-\(index).img" }
+    /// A tar archive itself.
+    static func directory(_ index: Int) -> String { "directory-\(index).tar" }
 
     private static let chunk: Int64 = 1 << 20
 
     private let files: [PackedFile]
 
     /// Opens files that nobody writes to.
-    init(_ files: [(name: String, path: String)]) throws {
-        self.files = try files.map { try PackedFile($0.path, as: $0.name) }
+    init(_ files: [(name: String, path: String)], directories: [CopiedDirectories.Copy] = []) throws {
+        self.files =
+            try files.map { try PackedFile($0.path, as: $0.name) }
+            + directories.enumerated().map { try PackedFile($1.file, parts: $1.parts, as: Self.directory($0)) }
     }
 
     /// The bytes of its files, without holes.
@@ -29,7 +33,7 @@ struct BackupArchive: Sendable {
         var done: Int64 = 0
         for file in files {
             try writeAll(pipe, TarHeader.bytes(file.entry))
-            for piece in file.entry.data {
+            for piece in file.sources {
                 var offset = piece.offset
                 while offset < piece.offset + piece.length {
                     let limit = min(Self.chunk, piece.offset + piece.length - offset)
@@ -81,5 +85,11 @@ extension MachineHost {
     func backupEngine() throws(CoveyError) -> any BackupEngine {
         guard let backups else { throw CoveyError(.unsupported, "this node has no backup engine") }
         return backups
+    }
+
+    /// Errors: ``ErrorCode/unsupported`` for a host without them.
+    func hostDirectories() throws(CoveyError) -> any HostDirectories {
+        guard let directories else { throw CoveyError(.unsupported, "this node cannot access host directories") }
+        return directories
     }
 }

@@ -122,22 +122,25 @@ final class BackupController: Sendable {
     private func succeed(_ operation: Operation, _ written: BackupWriter.Written) async throws {
         let backup = written.backup
         let machine = written.machine
+        let state: OperationState = backup.lacks.isEmpty ? .succeeded : .failed
         try await node.overOutages {
             let store = try await ifFound {
                 try await repositories.backupStores.single(backup.store, in: Tenant(backup.tenant))
             }
             // It is in a repository that the store no longer names.
-            guard store?.spec.location == written.location else { return try await finish(operation, .succeeded, nil) }
+            guard store?.spec.location == written.location else {
+                return try await finish(operation, state, backup.incompleteness)
+            }
             try await repositories.backupRequests.record(for: backup.vmID) { stored in
                 var status = stored ?? BackupStatus()
-                status.noteSuccess(of: backup)
+                status.note(backup)
                 if backup.scheduled {
                     status.afterRun = machine.status.phase.holdsNothing ? machine.status.runGeneration : nil
                     status.generation = machine.metadata.generation
                 }
                 stored = status
             }
-            try await finish(operation, .succeeded, nil)
+            try await finish(operation, state, backup.incompleteness)
         }
         do { try await turns.run(backup.tenant) { try await writer.expire(after: backup) } } catch let error
             as CoveyError

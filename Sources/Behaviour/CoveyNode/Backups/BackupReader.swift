@@ -19,10 +19,11 @@ package struct BackupReader: Sendable {
     /// - Parameters:
     ///   - disks: The upload that gets the root disk or the image. The volumes are put beside it.
     ///   - kernel: The upload that gets the kernel and its modules; nil skips them.
+    ///   - directories: The upload that gets the archives of the selected directories.
     ///   - progress: Gets the bytes that were read.
     package func download(
         _ stored: StoredBackup, _ selection: BackupSelection, from access: BackupAccess, disks: String, kernel: String?,
-        progress: @escaping @Sendable (Int64) -> Void
+        directories: String? = nil, progress: @escaping @Sendable (Int64) -> Void
     ) async throws {
         var wanted: [String: BackupArchive.Wanted] = [:]
         if let sizes = selection.root {
@@ -31,6 +32,10 @@ package struct BackupReader: Sendable {
         for (index, sizes) in selection.volumes {
             wanted[BackupArchive.volume(index)] = BackupArchive.Wanted(
                 path: path(ofVolume: index, in: disks), sizes: sizes)
+        }
+        for (index, size) in selection.directories {
+            wanted[BackupArchive.directory(index)] = BackupArchive.Wanted(
+                path: path(ofDirectory: index, in: directories ?? disks), sizes: size.bytes...size.bytes)
         }
         if let path = kernel.map(services.spool.path) {
             wanted[BackupArchive.kernel] = BackupArchive.Wanted(path: path, sizes: 0...Self.largestKernelFile)
@@ -106,6 +111,45 @@ package struct BackupReader: Sendable {
             try await writer.updateStatus { $0.copiedFrom = original }
         }
         services.recorder.note(all: [.vm])
+    }
+
+    /// What is at a share's host path, with its user's permissions.
+    package func examineDirectory(_ place: SharedFolder) async throws -> DirectoryState {
+        try await services.host.hostDirectories().examine(place)
+    }
+
+    /// Makes a directory of a downloaded archive, and removes that. See ``HostDirectories``.
+    package func unpackDirectory(_ index: Int, in upload: String, at place: SharedFolder, isFile: Bool, replaces: Bool)
+        async throws -> String?
+    {
+        let file: String = path(ofDirectory: index, in: upload)
+        if place.hostPath.subpath(below: drillFolder) != nil { try await node.pool.run { try makeFolder(drillFolder) } }
+        let aside: String? = try await services.host.hostDirectories()
+            .unpack(file, at: place, isFile: isFile, replaces: replaces)
+        try await node.pool.run { try removeFile(file) }
+        return aside
+    }
+
+    /// Only root can enter it.
+    package var drillFolder: String { node.layout.drills }
+
+    /// Makes an empty directory below ``drillFolder``, which every user of a guest can write to.
+    package func makeDrillDirectory(_ path: String) async throws {
+        try await node.pool.run { @Sendable () throws in
+            try makeFolder(path)
+            try check("chmod", path) { chmod(path, 0o777) }
+        }
+    }
+
+    package func removeDrillDirectories(where isOver: @escaping @Sendable (String) -> Bool) async throws {
+        try await node.pool.run { @Sendable [drillFolder] () throws in
+            guard fileExists(drillFolder) else { return }
+            for name in try listFolder(drillFolder) where isOver(name) { try removeTree("\(drillFolder)/\(name)") }
+        }
+    }
+
+    private func path(ofDirectory index: Int, in upload: String) -> String {
+        "\(services.spool.directory(upload))/\(BackupArchive.directory(index))"
     }
 
     private func path(ofVolume index: Int, in disks: String) -> String {

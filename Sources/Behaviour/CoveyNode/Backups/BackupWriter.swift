@@ -12,12 +12,14 @@ struct BackupWriter: Sendable {
         var location: BackupLocation
     }
 
+    private let services: NodeServices
     private let host: MachineHost
     private let node: NodeContext
     private let copies: DiskCopies
     private var repositories: Repositories { host.repositories }
 
     init(_ services: NodeServices) {
+        self.services = services
         host = services.host
         node = services.node
         copies = services.diskCopies
@@ -32,24 +34,43 @@ struct BackupWriter: Sendable {
         let report = { @Sendable (stage: String, done: Int64, total: Int64) in
             progress(OperationStage(name: stage, state: .running, done: done, total: total, unit: "bytes"))
         }
-        return try await copies.withCopies(of: request.machine, .all, progress: { report("copy", $0, $1) }) { disks in
-            try node.faults.reach("backup.copied")
-            progress(OperationStage(name: "copy", state: .done))
-            let backup = try await upload(disks, as: id, scheduled: request.scheduled, to: access) {
-                report("upload", $0, $1)
+        let machine: VirtualMachine = try await services.machines.writer(request.machine).load()
+        let scope: BackupScope = BackupScope(
+            request.scope, schedule: machine.spec.backups, isScheduled: request.scheduled)
+        let location: BackupLocation = access.store.spec.location
+        return try await DirectoryCopies.with(of: [machine], scope, for: location, services) { directories in
+            func store(_ disks: CopiedDisks) async throws -> Written {
+                try node.faults.reach("backup.copied")
+                progress(OperationStage(name: "copy", state: .done))
+                let backup: Backup = try await upload(
+                    disks, directories.result(for: disks.machine), as: id, scheduled: request.scheduled, to: access
+                ) { report("upload", $0, $1) }
+                return Written(backup: backup, machine: disks.machine, location: location)
             }
-            return Written(backup: backup, machine: disks.machine, location: access.store.spec.location)
+            guard directories.needsPause else {
+                return try await copies.withCopies(
+                    of: request.machine, .all, progress: { report("copy", $0, $1) }, store)
+            }
+            var written: Written?
+            try await GroupCopy(
+                copies: copies, machines: [request.machine], volumes: [], meet: { _ in }, whilePaused: directories.fix
+            ).withCopies { group in
+                for disks in group.machines { written = try await store(disks) }
+            }
+            guard let written else { throw CoveyError(.internalError, "the VM's disks were not copied") }
+            return written
         }
     }
 
     /// Stores a VM's copied disks, and then its manifest.
     @discardableResult
     func upload(
-        _ disks: CopiedDisks, as id: BackupID, scheduled: Bool = false, stack: StackBackupPart? = nil,
+        _ disks: CopiedDisks, _ directories: CopiedDirectories, as id: BackupID, scheduled: Bool = false,
+        stack: StackBackupPart? = nil,
         to access: BackupAccess, progress: @escaping DiskCopies.Progress = { _, _ in }
     ) async throws -> Backup {
         let engine = try host.backupEngine()
-        let (manifest, archive) = try await describe(disks)
+        let (manifest, archive) = try await describe(disks, directories)
         let metadata = disks.machine.metadata
         let size = archive.size
         var backup = Backup(
@@ -57,6 +78,11 @@ struct BackupWriter: Sendable {
             takenAt: disks.takenAt, size: size, scheduled: scheduled)
         backup.join(seriesOf: disks.machine, in: access.store.metadata.id)
         backup.stack = stack
+        let written: [BackupItem] = disks.machine.spec.writableVolumes.compactMap { mount in
+            mount.volumeID.map { BackupItem(.volume, mount.volume, id: "\($0)") }
+        }
+        backup.holds = written + directories.copies.map { BackupItem(.directory, $0.directory.path, id: "\(node.id)") }
+        backup.lacks = directories.lacks
         try await engine.write(backup, to: access) { try archive.write(to: $0) { progress($0, size.bytes) } }
         try await engine.write(backup, to: access, manifest: manifest)
         return backup
@@ -90,7 +116,8 @@ struct BackupWriter: Sendable {
         // Read last, since the user may have raised the count meanwhile.
         let schedule = try await ifFound { try await repositories.machines.get(newest.vmID) }?.spec.backups
         let applies = newest.scheduled && schedule?.store == newest.store
-        let expired = applies ? schedule?.expired(among: complete, after: newest, predecessors: predecessors) ?? [] : []
+        let series: [Backup] = newest.series(among: complete, predecessors: predecessors)
+        let expired: [BackupID] = applies ? schedule?.retention.expired(in: series, after: newest) ?? [] : []
         var garbage = stored.filter { expired.contains($0.backup.id) }
         for partial in stored
         where !partial.isComplete && (partial.backup.vmID == newest.vmID || predecessors.contains(partial.backup.vmID))
@@ -112,7 +139,9 @@ struct BackupWriter: Sendable {
         try await repositories.backupStores.access(to: repositories.backupStores.single(store, in: tenant))
     }
 
-    private func describe(_ disks: CopiedDisks) async throws -> (BackupManifest, BackupArchive) {
+    private func describe(_ disks: CopiedDisks, _ directories: CopiedDirectories) async throws -> (
+        BackupManifest, BackupArchive
+    ) {
         let spec = disks.machine.spec
         guard let root = disks.root, let imageID = spec.imageID, let kernelID = spec.kernelID else {
             throw CoveyError(.internalError, "the VM has no root disk, image or kernel")
@@ -135,12 +164,16 @@ struct BackupWriter: Sendable {
         }
         var networks: [Network] = []
         for id in spec.networks.compactMap(\.networkID) { networks.append(try await repositories.networks.get(id)) }
-        let contents = BackupContents(
+        var contents = BackupContents(
             image: spec.image, kernel: kernel.release, rootDisk: try await size(of: root), volumes: volumes)
-        let manifest = BackupManifest(
+        contents.directories = directories.copies.map(\.directory)
+        var manifest = BackupManifest(
             contents: contents, architecture: image.spec.architecture, machine: disks.machine,
             configuration: image.status.configuration, kernelDigest: kernel.digest, networks: networks)
-        return (manifest, try await node.pool.run { [files] in try BackupArchive(files) })
+        manifest.scope = directories.scope
+        return (
+            manifest, try await node.pool.run { [files] in try BackupArchive(files, directories: directories.copies) }
+        )
     }
 
     private func size(of path: String) async throws -> ByteCount {

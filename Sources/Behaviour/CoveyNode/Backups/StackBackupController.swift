@@ -54,8 +54,10 @@ final class StackBackupController: Sendable {
         case .failure(let fault as FaultInjected): throw fault
         case .failure(let error): try await node.overOutages { try await fail(operation, request, lead, error) }
         case .success(let backup):
+            let error: CoveyError? = backup?.incompleteness
             try await node.overOutages {
-                try await repositories.operations.finish(operation.metadata.id, .succeeded, nil)
+                try await repositories.operations.finish(
+                    operation.metadata.id, error == nil ? .succeeded : .failed, error)
             }
             guard let backup else { return }
             do { try await uploads.run(backup.tenant) { try await lead.expire(after: backup) } } catch let error
@@ -120,7 +122,7 @@ final class StackBackupController: Sendable {
             try await lead.cancelShares()
             // A schedule would otherwise start the next one at once.
             if !isCancelled || request.scheduled {
-                try await lead.record { [now = node.clock.now()] in $0.noteFailure(error, at: now) }
+                try await lead.record { [now = node.clock.now()] in $0.backup.noteFailure(error, at: now) }
             }
         }
         try await repositories.operations.finish(id, isCancelled ? .cancelled : .failed, isCancelled ? nil : error)

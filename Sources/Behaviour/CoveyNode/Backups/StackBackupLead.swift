@@ -34,10 +34,10 @@ struct StackBackupLead: Sendable {
         let access = try await writer.access(to: request.store, in: tenant)
         // No guest is paused for a store that cannot be opened.
         _ = try await engine.list(access)
-        var plan = try await StackBackupPlan(of: name, in: tenant, repositories, leader: node.id)
+        var plan = try await StackBackupPlan(for: request, in: tenant, repositories, leader: node.id)
         try await enter("disks")
         for (node, id, share) in plan.shares {
-            try await repositories.stacks.requestShare(share, of: operation, id: id, on: node)
+            try await repositories.stacks.requestShare(share, of: operation, scope: plan.scope, id: id, on: node)
         }
         try await wait(for: plan.shares.map(\.id))
         try await enter("images")
@@ -59,19 +59,26 @@ struct StackBackupLead: Sendable {
             size: ByteCount(parts.reduce(0) { $0 + $1.size.bytes }))
         backup.scheduled = request.scheduled
         backup.volumeIDs = plan.manifest.volumes.map(\.resource.metadata.id).sorted()
+        let directories: [BackupItem] = parts.flatMap(\.holds).filter { $0.kind == .directory }
+        backup.holds = (plan.manifest.items + directories).distinct
+        backup.lacks = plan.lacks(after: parts)
         try await engine.write(backup, to: access, manifest: plan.manifest)
         let store = try await ifFound { try await repositories.backupStores.single(request.store, in: tenant) }
         // Otherwise it is in a repository that the store no longer names.
-        if store?.spec.location == access.store.spec.location { try await record { $0.noteSuccess(of: backup) } }
+        guard store?.spec.location == access.store.spec.location else { return backup }
+        try await record { status in
+            status.backup.note(backup)
+            status.lost.removeAll(where: plan.manifest.has)
+        }
         return backup
     }
 
     /// Changes the stack's status, unless a later backup has been requested.
-    func record(_ change: (inout BackupStatus) -> Void) async throws {
+    func record(_ change: (inout StackStatus) -> Void) async throws {
         let tenant = try Tenant(operation.metadata.tenant)
         guard try await repositories.stacks.record(tenant, name) != nil else { return }
         try await repositories.stacks.change(tenant, name) { record in
-            if record.status.operation == operation.metadata.id { change(&record.status.backup) }
+            if record.status.operation == operation.metadata.id { change(&record.status) }
         }
     }
 
@@ -100,7 +107,12 @@ struct StackBackupLead: Sendable {
         // Read last, since the user may have raised the count meanwhile.
         let schedule = try await repositories.stacks.record(tenant, name)?.spec.backups
         let applies = newest.scheduled && schedule?.store == newest.store
-        var doomed = Set(applies ? schedule?.expiredStacks(among: wholes, after: newest) ?? [] : [])
+        let counted: [Backup] = newest.series(among: series.map(\.backup))
+        var doomed = Set(applies ? schedule?.retention.expired(in: counted, after: newest) ?? [] : [])
+        // A drill or another restore is reading them.
+        for restore in try await repositories.stacks.list().items.compactMap(\.spec.restore) {
+            doomed.subtract([restore.backup] + restore.earlier)
+        }
         // A manifest that cannot be listed now may still be there, and a later backup may be under way.
         if listing.gap == nil {
             let begun = series.compactMap(\.backup.stack?.backup).filter { $0 < newest.id }

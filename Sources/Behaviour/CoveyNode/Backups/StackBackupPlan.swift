@@ -5,9 +5,14 @@ internal import CoveyRepositories
 struct StackBackupPlan: Sendable {
     private(set) var manifest: StackManifest
     private(set) var shares: [(node: NodeID, id: OperationID, share: StackBackupRequest.Share)] = []
+    let scope: BackupScope
+    /// The members and volumes that are gone, or cannot be read.
+    private var lacking: [BackupItem] = []
 
-    /// Errors: all that keeps the backup from having every disk that matters.
-    init(of name: String, in tenant: Tenant, _ repositories: Repositories, leader: NodeID) async throws {
+    /// Errors: ``ErrorCode/conflict`` while the stack is changing, and if none of its disks can be read.
+    init(for request: StackBackupRequest, in tenant: Tenant, _ repositories: Repositories, leader: NodeID) async throws
+    {
+        let name: String = request.whole.name
         guard let record = try await repositories.stacks.record(tenant, name) else {
             throw CoveyError.notFound("stack", name)
         }
@@ -26,23 +31,21 @@ struct StackBackupPlan: Sendable {
         manifest = StackManifest(record)
         manifest.services = members.services
         manifest.networks = members.networks
-        // Without a lost volume it would become the newest backup, and push out those that have it.
-        var problems = members.services.flatMap { service in
-            service.neededVolumes.filter { name in !members.volumes.contains { $0.metadata.name == name } }
-                .map { CoveyError.volumeIsGone($0, service: service.metadata.name) }
-        }
+        let scope: BackupScope = BackupScope(
+            request.scope, schedule: record.spec.backups, isScheduled: request.scheduled)
+        let unreachable: [BackupItem] = members.unreachable(present: present)
+        self.scope = scope
+        manifest.scope = scope
+        lacking = members.missing(by: record, except: scope) + unreachable.filter { !scope.exclude.contains($0.name) }
         var work: [NodeID: StackBackupRequest.Share] = [:]
         let empty = StackBackupRequest.Share(leader: leader, peers: [])
 
         let replicas = members.replicas.filter { $0.isWorthCopying(among: present) }
         for machine in members.machines + replicas {
             let part = machine.hasOwnDisk ? newPart() : nil
-            manifest.machines.append(.init(machine, part: part))
-            guard let part else { continue }
-            guard let node = machine.status.node, present.contains(node) else {
-                problems.append(.unreachable("vm", machine.metadata.name))
-                continue
-            }
+            let isReadable: Bool = machine.status.node.map(present.contains) == true
+            if isReadable || part == nil { manifest.machines.append(.init(machine, part: part)) }
+            guard isReadable, let part, let node = machine.status.node else { continue }
             work[node, default: empty].machines["\(machine.metadata.id)"] = part
             work[node]?.mounted.formUnion(machine.spec.declaredVolumes.compactMap(\.volumeID))
         }
@@ -50,15 +53,18 @@ struct StackBackupPlan: Sendable {
             manifest.machines.filter { $0.part != nil }.flatMap(\.resource.spec.declaredVolumes).map(\.volumeID))
         for volume in members.volumes {
             let part = mounted.contains(volume.metadata.id) ? nil : newPart()
+            guard part == nil || !unreachable.contains(.volume, volume.metadata.name) else { continue }
             manifest.volumes.append(.init(volume, part: part))
-            guard let part else { continue }
-            guard volume.status.state == .ready, let node = volume.status.node, present.contains(node) else {
-                problems.append(.unreachable("volume", volume.metadata.name))
-                continue
-            }
+            guard let part, let node = volume.status.node else { continue }
             work[node, default: empty].volumes["\(volume.metadata.id)"] = part
         }
-        if let error = CoveyError(listing: problems) { throw error }
+        let held: StackManifest = manifest
+        lacking.removeAll(where: held.has)
+        guard !work.isEmpty || lacking.isEmpty else {
+            throw CoveyError(
+                .conflict, "nothing of stack \(name) can be backed up: it lacks \(lacking.text)",
+                remedy: "see covey cluster status, and try again", resource: ResourceReference("stack", name))
+        }
 
         let peers = work.map { _ in repositories.inventories.nextID(Operation.self) }
         for (id, (node, planned)) in zip(peers, work.sorted { $0.key < $1.key }) {
@@ -67,6 +73,18 @@ struct StackBackupPlan: Sendable {
             shares.append((node, id, share))
         }
         try await addDependencies(of: members.specs, in: tenant, repositories)
+    }
+
+    /// What the stack declares, and these parts do not have.
+    func lacks(after parts: [Backup]) -> [BackupItem] {
+        let reported: [BackupItem] = parts.flatMap(\.lacks)
+        let known: [BackupItem] = parts.flatMap(\.holds) + reported
+        let specs: [MachineSpec] =
+            manifest.machines.map(\.resource.spec) + manifest.services.map(\.spec.current.machine)
+        let unread: [BackupItem] = specs.flatMap(\.shares).filter(scope.covers).map(\.plainHostPath)
+            .filter { !known.contains(.directory, $0) }
+            .map { BackupItem(.directory, $0, reason: "no VM that has run on a node with heartbeats mounts it") }
+        return (lacking + reported + unread).distinct
     }
 
     /// A volume may have grown before it was copied.
@@ -99,18 +117,10 @@ struct StackBackupPlan: Sendable {
 }
 
 extension VirtualMachine {
-    /// A replica without volumes has no data that its service keeps, so it is left out unless it is easy to copy.
+    /// A replica without volumes and directories has no data that its service keeps, so it is left out unless it is easy to copy.
     fileprivate func isWorthCopying(among present: Set<NodeID>) -> Bool {
         guard hasOwnDisk, !spec.deleting else { return false }
-        return !spec.volumes.isEmpty
+        return !spec.volumes.isEmpty || !spec.shares.isEmpty
             || takesConnections && spec.service?.departure == nil && status.node.map(present.contains) == true
-    }
-}
-
-extension CoveyError {
-    fileprivate static func unreachable(_ kind: String, _ name: String) -> CoveyError {
-        CoveyError(
-            .conflict, "\(kind) \(name) is not ready, or its node sends no heartbeats",
-            remedy: "see covey cluster status, and try again", resource: ResourceReference(kind, name))
     }
 }

@@ -21,9 +21,24 @@ struct StackBackupShare: Sendable {
     func run() async throws {
         let tenant = operation.metadata.tenant
         let access = try await writer.access(to: request.store, in: Tenant(tenant))
+        var machines: [VirtualMachine] = []
+        for id in share.machines.keys.compactMap({ MachineID($0) }).sorted() {
+            machines.append(try await services.machines.writer(id).load())
+        }
+        // A leader of an earlier release sends no scope, and would not report what is lacking.
+        let scope: BackupScope =
+            request.scope ?? BackupScope(exclude: machines.flatMap(\.spec.shares).map(\.plainHostPath))
+        try await DirectoryCopies.with(of: machines, scope, for: access.store.spec.location, services) {
+            try await store(machines.map(\.metadata.id), with: $0, in: access)
+        }
+    }
+
+    private func store(_ machines: [MachineID], with directories: DirectoryCopies, in access: BackupAccess) async throws
+    {
+        let tenant = operation.metadata.tenant
         let group = GroupCopy(
-            copies: services.diskCopies, machines: share.machines.keys.compactMap { MachineID($0) },
-            volumes: share.volumes.keys.compactMap { VolumeID($0) }, meet: meet)
+            copies: services.diskCopies, machines: machines,
+            volumes: share.volumes.keys.compactMap { VolumeID($0) }, meet: meet, whilePaused: directories.fix)
         try await group.withCopies { copies in
             try node.faults.reach("backup.copied")
             guard Set(copies.machines.flatMap(\.volumes.keys)) == share.mounted else {
@@ -32,7 +47,9 @@ struct StackBackupShare: Sendable {
             try await uploads.run(tenant) {
                 for disks in copies.machines {
                     guard let id = share.machines["\(disks.machine.metadata.id)"] else { continue }
-                    try await writer.upload(disks, as: id, stack: request.whole.with(.machine), to: access)
+                    try await writer.upload(
+                        disks, directories.result(for: disks.machine), as: id, stack: request.whole.with(.machine),
+                        to: access)
                 }
                 for (volume, path) in copies.volumes {
                     guard let id = share.volumes["\(volume)"] else { continue }

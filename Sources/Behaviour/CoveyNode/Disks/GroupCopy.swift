@@ -28,6 +28,8 @@ struct GroupCopy: Sendable {
     var isLimitedToVolumes = false
     /// See ``GroupPause/limit``.
     var pauseLimit = GroupPause.usualLimit
+    /// See ``GroupPause/whilePaused``.
+    var whilePaused: @Sendable () async throws -> Void = {}
 
     private var node: NodeContext { copies.node }
     private var idle: IdleDisks { copies.idle }
@@ -83,9 +85,10 @@ struct GroupCopy: Sendable {
         }
 
         let idleLeases = claims.stopped.map(\.lease) + [lease]
-        result.takenAt = try await GroupPause(copies: copies, limit: pauseLimit, meet: meet).copy(work) {
-            for lease in idleLeases { lease.release() }
-        }
+        result.takenAt = try await GroupPause(copies: copies, limit: pauseLimit, meet: meet, whilePaused: whilePaused)
+            .copy(work) {
+                for lease in idleLeases { lease.release() }
+            }
         for guest in claims.running { guest.lease.release() }
         for index in result.machines.indices { result.machines[index].takenAt = result.takenAt }
         return result

@@ -24,6 +24,8 @@ struct GroupPause: Sendable {
     /// After this time the guests of a node continue, whatever the other nodes do.
     var limit = usualLimit
     let meet: @Sendable (Step) async throws -> Void
+    /// Runs when the guests of all nodes are paused, and before those of this one continue. It needs a deadline.
+    var whilePaused: @Sendable () async throws -> Void = {}
     private var node: NodeContext { copies.node }
 
     /// Returns the instant.
@@ -59,6 +61,7 @@ struct GroupPause: Sendable {
                     try await meet(.paused)
                 }
                 let instant = node.clock.now()
+                try await whilePaused()
                 for gate in gates { gate.continuation.yield() }
                 fixed()
                 return instant

@@ -120,7 +120,7 @@ package struct MachineWriter: Sendable {
         // A request id has no room for the longest names.
         let key = name.utf8.count < 64 ? name : RecordCoding.digest([Array(name.utf8)])
         return try await Machines(core).create(
-            try Tenant(source.metadata.tenant), name: name, labels: source.metadata.copiedLabels,
+            try Tenant(source.metadata.tenant), name: name, labels: source.metadata.copiedLabels.hiddenFromDiscovery,
             spec: spec, node: node, ttl: request.ttlMilliseconds.map { .milliseconds($0) },
             requestID: "fork-\(request.template)-\(key)")
     }

@@ -126,8 +126,26 @@ package struct NodeRemoval: Sendable {
 
     private func isGivenUp(_ item: Inventories.Content) -> Bool { item.isDeleting || isLost && !item.isProtected }
 
+    private func tellStack(of item: Inventories.Content) async throws {
+        let stacks: Stacks = repositories.stacks
+        if item.kind == .vm, let id = MachineID(item.id),
+            let machine = try await ifFound({ try await repositories.machines.get(id) }), machine.isStackMember
+        {
+            try await stacks.noteLoss(
+                of: BackupItem(.vm, machine.metadata.name), labels: machine.metadata.labels, in: item.tenant)
+        }
+        if item.kind == .volume, let id = VolumeID(item.id),
+            let volume = try await ifFound({ try await repositories.volumes.get(id) }),
+            volume.metadata.labels[Volume.anonymousLabel] == nil
+        {
+            try await stacks.noteLoss(
+                of: BackupItem(.volume, volume.metadata.name), labels: volume.metadata.labels, in: item.tenant)
+        }
+    }
+
     private func release(_ item: Inventories.Content) async throws {
         guard isGivenUp(item) || !isLastCopy(item) else { return }
+        if !item.isDeleting, isLastCopy(item) { try await tellStack(of: item) }
         switch item.kind {
         case .vm: if let id = MachineID(item.id) { try await repositories.machines.remove(id) }
         case .volume where !isLastCopy(item):

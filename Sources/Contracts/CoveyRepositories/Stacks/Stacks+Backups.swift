@@ -7,15 +7,14 @@ extension Stacks {
     /// - Parameter local: The caller's node, which is present even if the store has no heartbeats.
     /// - Throws: ``ErrorCode/conflict`` while another backup or a restore of the stack is unfinished.
     package func requestBackup(
-        of members: StackMembers, in tenant: Tenant, store: String, scheduled: Bool, from local: NodeID,
+        of members: StackMembers, in tenant: Tenant, store: String, scheduled: Bool, scope: BackupScope? = nil,
+        from local: NodeID,
         requestID: String
     ) async throws -> Operation {
         try Request.check(requestID)
         let name = members.name
         let digest = RecordCoding.digest(["back up stack", name, store].map { Array($0.utf8) })
-        let present = try await Nodes(core: core).present().union([local])
-        let nodes = (members.machines + members.replicas).compactMap(\.status.node).filter(present.contains).sorted()
-        let leader = nodes.max { a, b in nodes.count { $0 == a } < nodes.count { $0 == b } } ?? local
+        let leader: NodeID = members.leader(among: try await Nodes(core: core).present().union([local])) ?? local
         var result: Operation?
         try await change(tenant, name) { record, draft in
             let earlier = try await core.store.get(KeySpace.request("\(tenant)", requestID))
@@ -40,6 +39,8 @@ extension Stacks {
             operation.spec.stackBackup = StackBackupRequest(
                 whole: StackBackupPart(name: name, backup: id, series: record.spec.series, role: .whole), store: store,
                 scheduled: scheduled)
+            operation.spec.stackBackup?.whole.lineage = record.spec.lineage
+            operation.spec.stackBackup?.scope = scope
             try table.add(
                 Request(id: requestID, digest: digest, operation: operation), target: record.metadata.id,
                 tenant: "\(tenant)", to: &draft)
@@ -70,7 +71,9 @@ extension Stacks {
     }
 
     /// Gives a node its share of a backup, as an operation with this id.
-    package func requestShare(_ share: StackBackupRequest.Share, of lead: Operation, id: OperationID, on node: NodeID)
+    package func requestShare(
+        _ share: StackBackupRequest.Share, of lead: Operation, scope: BackupScope, id: OperationID, on node: NodeID
+    )
         async throws
     {
         var operation = lead
@@ -79,8 +82,31 @@ extension Stacks {
         operation.spec.requestID = "share-\(id)"
         operation.spec.node = node
         operation.spec.stackBackup?.share = share
+        operation.spec.stackBackup?.scope = scope
         operation.status = OperationStatus()
         try await add(operation, on: node)
+    }
+
+    /// Records how a drill has ended, unless its stack has been replaced since.
+    package func note(_ result: Result<BackupID, CoveyError>, ofDrillOf stack: StackRecord) async throws {
+        let tenant: Tenant = try Tenant(stack.metadata.tenant)
+        guard try await record(tenant, stack.metadata.name) != nil else { return }
+        // The causes may be what a command has printed.
+        let plain: Result<BackupID, CoveyError> = result.mapError { CoveyError($0.code, $0.message, remedy: $0.remedy) }
+        try await change(tenant, stack.metadata.name) { record in
+            guard record.spec.series == stack.spec.series else { return }
+            var status: DrillStatus = record.status.drill ?? DrillStatus()
+            status.note(plain, at: core.now())
+            record.status.drill = status
+        }
+    }
+
+    /// Lets a stack say that it lacks a VM or a volume that is lost with its node.
+    func noteLoss(of item: BackupItem, labels: [String: String], in tenant: String) async throws {
+        guard let name = labels.stackName, (try? Names.check(name, kind: "stack")) != nil else { return }
+        try await change(Tenant(tenant), name) { record in
+            if record.spec.removal == nil { record.status.lost = (record.status.lost + [item]).distinct }
+        }
     }
 
     /// Stores an operation that belongs to no request of a client; idempotent.

@@ -11,6 +11,17 @@ package struct StackBelongings: Sendable {
     package init() {}
 
     package var isEmpty: Bool { machines.isEmpty && services.isEmpty && volumes.isEmpty && networks.isEmpty }
+
+    /// Errors: ``ErrorCode/conflict`` if a VM or a volume is protected.
+    package func checkUnprotected(in stack: String) throws {
+        if let kept = machines.first(where: \.spec.isProtected)?.metadata.name {
+            throw CoveyError(
+                .conflict, "vm \(kept) of stack \(stack) is protected against deletion",
+                remedy: "remove the protection first: covey vm protect --off \(kept)",
+                resource: ResourceReference("vm", kept))
+        }
+        for volume in volumes { try volume.spec.checkUnprotected(volume.metadata.name) }
+    }
 }
 
 /// How far the removal of a stack is.
@@ -60,13 +71,7 @@ extension Stacks {
         because reason: DeletionReason, disposal: Disposal = .keep,
         if condition: (StackRecord) -> Bool = { _ in true }
     ) async throws -> Bool {
-        if let kept = belongings.machines.first(where: \.spec.isProtected)?.metadata.name {
-            throw CoveyError(
-                .conflict, "vm \(kept) of stack \(name) is protected against deletion",
-                remedy: "remove the protection first: covey vm protect --off \(kept)",
-                resource: ResourceReference("vm", kept))
-        }
-        for volume in belongings.volumes { try volume.spec.checkUnprotected(volume.metadata.name) }
+        try belongings.checkUnprotected(in: name)
         guard try await record(tenant, name).map(condition) ?? (reason == .requested) else { return false }
         var isRequested = false
         try await change(tenant, name) { record in

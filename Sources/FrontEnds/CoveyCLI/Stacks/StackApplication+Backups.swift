@@ -43,11 +43,11 @@ extension StackApplication {
         guard present?.every != every || every != nil && (present?.keep != keep || present?.store != store) else {
             return
         }
+        let change: BackupScheduleChange = BackupScheduleChange(store: store ?? "", every: every, keep: keep ?? 0)
         if isService {
-            _ = try await client.backups.schedule(
-                service: resource.name, in: store ?? "", every: every, keep: keep ?? 0)
+            _ = try await client.backups.schedule(service: resource.name, change)
         } else {
-            _ = try await client.backups.schedule(resource.name, in: store ?? "", every: every, keep: keep ?? 0)
+            _ = try await client.backups.schedule(resource.name, change)
         }
     }
 }

@@ -46,7 +46,9 @@ struct Container: Sendable {
     var hasTerminal: Bool { machine.spec.program?.terminal ?? false }
 
     var labels: [String: String] {
-        (config["Labels"]?.members.compactMapValues(\.text) ?? [:]).merging(machine.metadata.clientLabels) { $1 }
+        // Those of its image would give a copy away as its original, too.
+        guard machine.metadata.labels[DiscoveryLabel.hidden] == nil else { return machine.metadata.clientLabels }
+        return (config["Labels"]?.members.compactMapValues(\.text) ?? [:]).merging(machine.metadata.clientLabels) { $1 }
     }
 
     var state: String {

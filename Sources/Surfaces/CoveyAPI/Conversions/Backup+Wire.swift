@@ -54,12 +54,24 @@ extension Covey_V1_Backup {
         sizeBytes = model.size.bytes
         scheduled = model.scheduled
         volumeIds = model.volumeIDs.map(\.description)
+        holds = model.holds.map { Covey_V1_BackupItem($0) }
+        lacks = model.lacks.map { Covey_V1_BackupItem($0) }
+        heldFor = model.heldFor.map { Covey_V1_BackupItem($0) }
         if let name = model.service { service = name }
         if let place = model.position { position = place }
         if let part = model.stack { stack = Covey_V1_StackBackupPart(part) }
         if let details = model.stackContents { stackContents = Covey_V1_StackContents(details) }
         guard let details = model.contents else { return }
         contents.secrets = details.secrets
+        contents.directories = details.directories.map { directory in
+            .with {
+                $0.path = directory.path
+                $0.isFile = directory.isFile
+                $0.sizeBytes = directory.size.bytes
+                $0.bind = directory.bind
+                $0.omitted = directory.omitted
+            }
+        }
         contents.image = details.image
         contents.kernel = details.kernel
         contents.rootDiskBytes = details.rootDisk.bytes
@@ -84,6 +96,9 @@ extension Backup {
             vmID: try MachineID(wire: message.vmID, "vm_id"), tenant: message.tenant,
             takenAt: try Timestamp(message.takenAt), size: ByteCount(message.sizeBytes), scheduled: message.scheduled)
         volumeIDs = try message.volumeIds.converted { id throws(CoveyError) in try VolumeID(wire: id, "volume_ids") }
+        holds = message.holds.map { BackupItem($0) }
+        lacks = message.lacks.map { BackupItem($0) }
+        heldFor = message.heldFor.map { BackupItem($0) }
         if message.hasService { service = message.service }
         if message.hasPosition { position = message.position }
         if message.hasStack { stack = try StackBackupPart(message.stack) }
@@ -98,6 +113,10 @@ extension Backup {
             image: message.contents.image, kernel: message.contents.kernel,
             rootDisk: ByteCount(message.contents.rootDiskBytes), volumes: volumes)
         contents?.secrets = message.contents.secrets
+        contents?.directories = message.contents.directories.map {
+            BackupDirectory(
+                path: $0.path, isFile: $0.isFile, size: ByteCount($0.sizeBytes), bind: $0.bind, omitted: $0.omitted)
+        }
     }
 }
 
@@ -107,6 +126,7 @@ extension Covey_V1_BackupParameters {
         machine = model.machine.description
         store = model.store
         scheduled = model.scheduled
+        if let named = model.scope { scope = Covey_V1_BackupScope(named) }
     }
 }
 
@@ -115,6 +135,7 @@ extension BackupRequest {
         self.init(
             machine: try MachineID(wire: message.machine, "spec.backup.machine"), store: message.store,
             scheduled: message.scheduled)
+        if message.hasScope { scope = BackupScope(message.scope) }
     }
 }
 
@@ -127,6 +148,10 @@ extension Covey_V1_BackupSchedule {
         since = Google_Protobuf_Timestamp(model.since)
         if let instant = model.retainsBefore { retainsBefore = Google_Protobuf_Timestamp(instant) }
         ofService = model.ofService
+        if let count = model.keepDaily { keepDaily = Int64(count) }
+        if let count = model.keepWeekly { keepWeekly = Int64(count) }
+        if let named = model.directories { directories = Covey_V1_BackupScope(named) }
+        if let schedule = model.drill { drill = Covey_V1_DrillSchedule(schedule) }
     }
 }
 
@@ -137,6 +162,10 @@ extension BackupSchedule {
             keep: try Int(wire: message.keep, "keep"), since: try Timestamp(message.since))
         if message.hasRetainsBefore { retainsBefore = try Timestamp(message.retainsBefore) }
         ofService = message.ofService
+        if message.hasKeepDaily { keepDaily = try Int(wire: message.keepDaily, "keep_daily") }
+        if message.hasKeepWeekly { keepWeekly = try Int(wire: message.keepWeekly, "keep_weekly") }
+        if message.hasDirectories { directories = BackupScope(message.directories) }
+        if message.hasDrill { drill = try DrillSchedule(message.drill) }
     }
 }
 
@@ -150,6 +179,7 @@ extension Covey_V1_BackupStatus {
         if let number = model.generation { generation = number }
         if let error = model.lastError { lastError = Covey_V1_Error(error) }
         if let instant = model.failedAt { failedAt = Google_Protobuf_Timestamp(instant) }
+        lacks = model.lacks.map { Covey_V1_BackupItem($0) }
     }
 }
 
@@ -163,5 +193,6 @@ extension BackupStatus {
         if message.hasGeneration { generation = message.generation }
         if message.hasLastError { lastError = try CoveyError(message.lastError) }
         if message.hasFailedAt { failedAt = try Timestamp(message.failedAt) }
+        lacks = message.lacks.map { BackupItem($0) }
     }
 }

@@ -16,6 +16,7 @@ extension Covey_V1_Stack {
         if let instant = model.expiresAt { expiresAt = Google_Protobuf_Timestamp(instant) }
         if let schedule = model.backups { backups = Covey_V1_BackupSchedule(schedule) }
         if let status = model.backup { backup = Covey_V1_BackupStatus(status) }
+        if let status = model.drill { drill = Covey_V1_DrillStatus(status) }
         if let text = model.warning { warning = text }
     }
 }
@@ -33,6 +34,7 @@ extension StackSummary {
         if message.hasExpiresAt { expiresAt = try Timestamp(message.expiresAt) }
         if message.hasBackups { backups = try BackupSchedule(message.backups) }
         if message.hasBackup { backup = try BackupStatus(message.backup) }
+        if message.hasDrill { drill = try DrillStatus(message.drill) }
         if message.hasWarning { warning = message.warning }
     }
 }
@@ -65,6 +67,7 @@ extension Covey_V1_StackBackupPart {
         backup = model.backup.description
         series = model.series.description
         role = model.role.rawValue
+        if let origin = model.lineage { lineage = Covey_V1_BackupLineage(origin) }
     }
 }
 
@@ -73,6 +76,7 @@ extension StackBackupPart {
         self.init(
             name: message.name, backup: try BackupID(wire: message.backup, "stack.backup"),
             series: try BackupSeries(wire: message.series, "stack.series"), role: Role(rawValue: message.role) ?? .data)
+        if message.hasLineage { lineage = try BackupLineage(message.lineage) }
     }
 }
 

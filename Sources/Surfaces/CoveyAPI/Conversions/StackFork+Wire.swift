@@ -20,16 +20,23 @@ extension StackForkOptions {
         self.init(name: message.newName)
         if message.hasTtl { ttl = .milliseconds(try message.ttl.milliseconds("ttl")) }
         if message.hasIdle { idle = .milliseconds(try message.idle.milliseconds("idle")) }
-        for name in message.keep {
-            guard let grant = Grant(rawValue: name) else {
-                let known = Grant.allCases.map(\.rawValue).joined(separator: ", ")
-                throw CoveyError(.invalid, "keep: \"\(name)\" is unknown", remedy: "use \(known)")
-            }
-            keeps.insert(grant)
-        }
+        keeps = try Set(grants: message.keep)
         if message.hasEgress { egress = try EgressPolicy(wire: message.egress, "egress") }
         directories = message.directories
         dryRun = message.dryRun
+    }
+}
+
+extension Set<StackForkOptions.Grant> {
+    init(grants names: [String]) throws(CoveyError) {
+        self.init()
+        for name in names {
+            guard let grant = StackForkOptions.Grant(rawValue: name) else {
+                let known: String = StackForkOptions.Grant.allCases.map(\.rawValue).joined(separator: ", ")
+                throw CoveyError(.invalid, "keep: \"\(name)\" is unknown", remedy: "use \(known)")
+            }
+            insert(grant)
+        }
     }
 }
 

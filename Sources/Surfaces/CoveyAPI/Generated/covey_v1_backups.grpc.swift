@@ -408,7 +408,7 @@ extension Covey_V1_Backups {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists complete backups, the oldest first.
+        /// > Lists finished backups, the oldest first.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ListBackupsRequest` messages.
@@ -462,7 +462,7 @@ extension Covey_V1_Backups {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Creates a stack from a backup, and starts it. It deletes nothing, and a repeat continues where it has failed.
+        /// > Creates a stack from a backup, and starts it. A repeat continues where it has failed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_RestoreStackRequest` messages.
@@ -499,7 +499,7 @@ extension Covey_V1_Backups {
         /// > Source IDL Documentation:
         /// >
         /// > Restores a VM's backup to a temporary VM without a network, waits until that is ready, and deletes it. Of a stack's
-        /// > backup it reads and checks all data.
+        /// > backup it reads and checks all data, or runs a drill.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_VerifyBackupRequest` messages.
@@ -688,7 +688,7 @@ extension Covey_V1_Backups {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists complete backups, the oldest first.
+        /// > Lists finished backups, the oldest first.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListBackupsRequest` message.
@@ -742,7 +742,7 @@ extension Covey_V1_Backups {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Creates a stack from a backup, and starts it. It deletes nothing, and a repeat continues where it has failed.
+        /// > Creates a stack from a backup, and starts it. A repeat continues where it has failed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RestoreStackRequest` message.
@@ -779,7 +779,7 @@ extension Covey_V1_Backups {
         /// > Source IDL Documentation:
         /// >
         /// > Restores a VM's backup to a temporary VM without a network, waits until that is ready, and deletes it. Of a stack's
-        /// > backup it reads and checks all data.
+        /// > backup it reads and checks all data, or runs a drill.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_VerifyBackupRequest` message.
@@ -966,7 +966,7 @@ extension Covey_V1_Backups {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists complete backups, the oldest first.
+        /// > Lists finished backups, the oldest first.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ListBackupsRequest` message.
@@ -1021,7 +1021,7 @@ extension Covey_V1_Backups {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Creates a stack from a backup, and starts it. It deletes nothing, and a repeat continues where it has failed.
+        /// > Creates a stack from a backup, and starts it. A repeat continues where it has failed.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_RestoreStackRequest` message.
@@ -1060,7 +1060,7 @@ extension Covey_V1_Backups {
         /// > Source IDL Documentation:
         /// >
         /// > Restores a VM's backup to a temporary VM without a network, waits until that is ready, and deletes it. Of a stack's
-        /// > backup it reads and checks all data.
+        /// > backup it reads and checks all data, or runs a drill.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_VerifyBackupRequest` message.
@@ -1848,7 +1848,7 @@ extension Covey_V1_Backups {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists complete backups, the oldest first.
+        /// > Lists finished backups, the oldest first.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListBackupsRequest` message.
@@ -1917,7 +1917,7 @@ extension Covey_V1_Backups {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Creates a stack from a backup, and starts it. It deletes nothing, and a repeat continues where it has failed.
+        /// > Creates a stack from a backup, and starts it. A repeat continues where it has failed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RestoreStackRequest` message.
@@ -1964,7 +1964,7 @@ extension Covey_V1_Backups {
         /// > Source IDL Documentation:
         /// >
         /// > Restores a VM's backup to a temporary VM without a network, waits until that is ready, and deletes it. Of a stack's
-        /// > backup it reads and checks all data.
+        /// > backup it reads and checks all data, or runs a drill.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_VerifyBackupRequest` message.
@@ -2299,7 +2299,7 @@ extension Covey_V1_Backups {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists complete backups, the oldest first.
+        /// > Lists finished backups, the oldest first.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListBackupsRequest` message.
@@ -2399,7 +2399,7 @@ extension Covey_V1_Backups {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Creates a stack from a backup, and starts it. It deletes nothing, and a repeat continues where it has failed.
+        /// > Creates a stack from a backup, and starts it. A repeat continues where it has failed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RestoreStackRequest` message.
@@ -2464,7 +2464,7 @@ extension Covey_V1_Backups {
         /// > Source IDL Documentation:
         /// >
         /// > Restores a VM's backup to a temporary VM without a network, waits until that is ready, and deletes it. Of a stack's
-        /// > backup it reads and checks all data.
+        /// > backup it reads and checks all data, or runs a drill.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_VerifyBackupRequest` message.
@@ -2767,7 +2767,7 @@ extension Covey_V1_Backups.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Lists complete backups, the oldest first.
+    /// > Lists finished backups, the oldest first.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ListBackupsRequest` message.
@@ -2852,7 +2852,7 @@ extension Covey_V1_Backups.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Creates a stack from a backup, and starts it. It deletes nothing, and a repeat continues where it has failed.
+    /// > Creates a stack from a backup, and starts it. A repeat continues where it has failed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_RestoreStackRequest` message.
@@ -2907,7 +2907,7 @@ extension Covey_V1_Backups.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Restores a VM's backup to a temporary VM without a network, waits until that is ready, and deletes it. Of a stack's
-    /// > backup it reads and checks all data.
+    /// > backup it reads and checks all data, or runs a drill.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_VerifyBackupRequest` message.
@@ -3231,7 +3231,7 @@ extension Covey_V1_Backups.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Lists complete backups, the oldest first.
+    /// > Lists finished backups, the oldest first.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -3328,7 +3328,7 @@ extension Covey_V1_Backups.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Creates a stack from a backup, and starts it. It deletes nothing, and a repeat continues where it has failed.
+    /// > Creates a stack from a backup, and starts it. A repeat continues where it has failed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -3391,7 +3391,7 @@ extension Covey_V1_Backups.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Restores a VM's backup to a temporary VM without a network, waits until that is ready, and deletes it. Of a stack's
-    /// > backup it reads and checks all data.
+    /// > backup it reads and checks all data, or runs a drill.
     ///
     /// - Parameters:
     ///   - message: request message to send.

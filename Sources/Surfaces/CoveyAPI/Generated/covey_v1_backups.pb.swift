@@ -202,6 +202,24 @@ package nonisolated struct Covey_V1_Backup: @unchecked Sendable {
   /// Clears the value of `stackContents`. Subsequent reads from it will return its default value.
   package mutating func clearStackContents() {_uniqueStorage()._stackContents = nil}
 
+  /// Its members, the volumes that they write to, and its host directories.
+  package var holds: [Covey_V1_BackupItem] {
+    get {_storage._holds}
+    set {_uniqueStorage()._holds = newValue}
+  }
+
+  /// What its workload declares, and it does not have.
+  package var lacks: [Covey_V1_BackupItem] {
+    get {_storage._lacks}
+    set {_uniqueStorage()._lacks = newValue}
+  }
+
+  /// What no later backup of its series has, so that it never expires. Only a list has it.
+  package var heldFor: [Covey_V1_BackupItem] {
+    get {_storage._heldFor}
+    set {_uniqueStorage()._heldFor = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -226,9 +244,60 @@ package nonisolated struct Covey_V1_StackBackupPart: Sendable {
   /// `whole` or `machine`.
   package var role: String = String()
 
+  /// Where the series of a restored stack comes from.
+  package var lineage: Covey_V1_BackupLineage {
+    get {_lineage ?? Covey_V1_BackupLineage()}
+    set {_lineage = newValue}
+  }
+  /// Returns true if `lineage` has been explicitly set.
+  package var hasLineage: Bool {self._lineage != nil}
+  /// Clears the value of `lineage`. Subsequent reads from it will return its default value.
+  package mutating func clearLineage() {self._lineage = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+
+  fileprivate var _lineage: Covey_V1_BackupLineage? = nil
+}
+
+package nonisolated struct Covey_V1_BackupLineage: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The ID of the backup that was restored.
+  package var parent: String = String()
+
+  package var ancestors: [Covey_V1_BackupAncestor] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// A series whose backups up to an instant belong to a stack's past.
+package nonisolated struct Covey_V1_BackupAncestor: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var series: String = String()
+
+  package var until: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_until ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_until = newValue}
+  }
+  /// Returns true if `until` has been explicitly set.
+  package var hasUntil: Bool {self._until != nil}
+  /// Clears the value of `until`. Subsequent reads from it will return its default value.
+  package mutating func clearUntil() {self._until = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _until: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
 }
 
 package nonisolated struct Covey_V1_StackContents: Sendable {
@@ -274,6 +343,32 @@ package nonisolated struct Covey_V1_BackupContents: Sendable {
 
   /// The secrets that the VM needs. It has only their names.
   package var secrets: [String] = []
+
+  package var directories: [Covey_V1_BackupDirectory] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// A host directory or file in a backup.
+package nonisolated struct Covey_V1_BackupDirectory: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var path: String = String()
+
+  package var isFile: Bool = false
+
+  /// The size of its archive.
+  package var sizeBytes: Int64 = 0
+
+  /// Whether its owners are as a container's bind mount shows them.
+  package var bind: Bool = false
+
+  /// The paths that were left out of it.
+  package var omitted: [String] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -409,44 +504,126 @@ package nonisolated struct Covey_V1_CreateBackupRequest: Sendable {
   /// Default: that of its schedule, or the tenant's only store.
   package var store: String = String()
 
+  /// Added to the names of the schedule. A bind volume's name stands for its directory.
+  package var scope: Covey_V1_BackupScope {
+    get {_scope ?? Covey_V1_BackupScope()}
+    set {_scope = newValue}
+  }
+  /// Returns true if `scope` has been explicitly set.
+  package var hasScope: Bool {self._scope != nil}
+  /// Clears the value of `scope`. Subsequent reads from it will return its default value.
+  package mutating func clearScope() {self._scope = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+
+  fileprivate var _scope: Covey_V1_BackupScope? = nil
 }
 
-package nonisolated struct Covey_V1_ScheduleBackupsRequest: Sendable {
+package nonisolated struct Covey_V1_ScheduleBackupsRequest: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  package var tenant: String = String()
+  package var tenant: String {
+    get {_storage._tenant}
+    set {_uniqueStorage()._tenant = newValue}
+  }
 
-  package var requestID: String = String()
+  package var requestID: String {
+    get {_storage._requestID}
+    set {_uniqueStorage()._requestID = newValue}
+  }
 
   /// The VM, the service or the stack.
-  package var name: String = String()
+  package var name: String {
+    get {_storage._name}
+    set {_uniqueStorage()._name = newValue}
+  }
 
   /// As in CreateBackupRequest.
-  package var store: String = String()
+  package var store: String {
+    get {_storage._store}
+    set {_uniqueStorage()._store = newValue}
+  }
 
-  /// The interval between backups. Absent removes the schedule.
+  /// The interval between backups. If it and all fields after `keep` are absent, the schedule is removed.
   package var every: SwiftProtobuf.Google_Protobuf_Duration {
-    get {_every ?? SwiftProtobuf.Google_Protobuf_Duration()}
-    set {_every = newValue}
+    get {_storage._every ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_uniqueStorage()._every = newValue}
   }
   /// Returns true if `every` has been explicitly set.
-  package var hasEvery: Bool {self._every != nil}
+  package var hasEvery: Bool {_storage._every != nil}
   /// Clears the value of `every`. Subsequent reads from it will return its default value.
-  package mutating func clearEvery() {self._every = nil}
+  package mutating func clearEvery() {_uniqueStorage()._every = nil}
 
   /// The number of scheduled backups to keep.
-  package var keep: Int64 = 0
+  package var keep: Int64 {
+    get {_storage._keep}
+    set {_uniqueStorage()._keep = newValue}
+  }
+
+  /// The number of days of which one backup is kept. This field and the next ones stay as they are if they are absent.
+  package var keepDaily: Int64 {
+    get {_storage._keepDaily ?? 0}
+    set {_uniqueStorage()._keepDaily = newValue}
+  }
+  /// Returns true if `keepDaily` has been explicitly set.
+  package var hasKeepDaily: Bool {_storage._keepDaily != nil}
+  /// Clears the value of `keepDaily`. Subsequent reads from it will return its default value.
+  package mutating func clearKeepDaily() {_uniqueStorage()._keepDaily = nil}
+
+  package var keepWeekly: Int64 {
+    get {_storage._keepWeekly ?? 0}
+    set {_uniqueStorage()._keepWeekly = newValue}
+  }
+  /// Returns true if `keepWeekly` has been explicitly set.
+  package var hasKeepWeekly: Bool {_storage._keepWeekly != nil}
+  /// Clears the value of `keepWeekly`. Subsequent reads from it will return its default value.
+  package mutating func clearKeepWeekly() {_uniqueStorage()._keepWeekly = nil}
+
+  /// Added to the names that the schedule has.
+  package var scope: Covey_V1_BackupScope {
+    get {_storage._scope ?? Covey_V1_BackupScope()}
+    set {_uniqueStorage()._scope = newValue}
+  }
+  /// Returns true if `scope` has been explicitly set.
+  package var hasScope: Bool {_storage._scope != nil}
+  /// Clears the value of `scope`. Subsequent reads from it will return its default value.
+  package mutating func clearScope() {_uniqueStorage()._scope = nil}
+
+  /// Forgets the names that the schedule has.
+  package var replaceScope: Bool {
+    get {_storage._replaceScope}
+    set {_uniqueStorage()._replaceScope = newValue}
+  }
+
+  /// For a stack: the interval between drills. 0 ends them.
+  package var verifyEvery: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_storage._verifyEvery ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_uniqueStorage()._verifyEvery = newValue}
+  }
+  /// Returns true if `verifyEvery` has been explicitly set.
+  package var hasVerifyEvery: Bool {_storage._verifyEvery != nil}
+  /// Clears the value of `verifyEvery`. Subsequent reads from it will return its default value.
+  package mutating func clearVerifyEvery() {_uniqueStorage()._verifyEvery = nil}
+
+  /// With `verify_every`: what has to succeed in each drill.
+  package var check: Covey_V1_DrillCheck {
+    get {_storage._check ?? Covey_V1_DrillCheck()}
+    set {_uniqueStorage()._check = newValue}
+  }
+  /// Returns true if `check` has been explicitly set.
+  package var hasCheck: Bool {_storage._check != nil}
+  /// Clears the value of `check`. Subsequent reads from it will return its default value.
+  package mutating func clearCheck() {_uniqueStorage()._check = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _every: SwiftProtobuf.Google_Protobuf_Duration? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Covey_V1_ListBackupsRequest: Sendable {
@@ -536,7 +713,7 @@ package nonisolated struct Covey_V1_RestoreBackupRequest: Sendable {
 
   package var store: String = String()
 
-  /// The new VM's name. Default: the name that it had.
+  /// The new VM's name. Default: the name that it had. Under another name, it is confined like the fork of a stack.
   package var vm: String = String()
 
   /// The node that gets its volumes. Default: the called node.
@@ -545,57 +722,169 @@ package nonisolated struct Covey_V1_RestoreBackupRequest: Sendable {
   /// Leaves the VM stopped.
   package var noStart: Bool = false
 
+  package var options: Covey_V1_RestoreOptions {
+    get {_options ?? Covey_V1_RestoreOptions()}
+    set {_options = newValue}
+  }
+  /// Returns true if `options` has been explicitly set.
+  package var hasOptions: Bool {self._options != nil}
+  /// Clears the value of `options`. Subsequent reads from it will return its default value.
+  package mutating func clearOptions() {self._options = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _options: Covey_V1_RestoreOptions? = nil
+}
+
+/// What a restore gives a copy, and where it puts host directories.
+package nonisolated struct Covey_V1_RestoreOptions: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// As in ForkStackRequest.
+  package var keep: [String] = []
+
+  package var egress: String {
+    get {_egress ?? String()}
+    set {_egress = newValue}
+  }
+  /// Returns true if `egress` has been explicitly set.
+  package var hasEgress: Bool {self._egress != nil}
+  /// Clears the value of `egress`. Subsequent reads from it will return its default value.
+  package mutating func clearEgress() {self._egress = nil}
+
+  /// The new places of host directories, by their old ones.
+  package var directories: Dictionary<String,String> = [:]
+
+  /// Accepts the proposed places of the other directories. Without it, they are sent, and the call is refused.
+  package var acceptDirectories: Bool = false
+
+  /// The directories and the lacking members that it does without.
+  package var exclude: [String] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _egress: String? = nil
+}
+
+/// A place on the host that a restore would use.
+package nonisolated struct Covey_V1_DirectoryProposal: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Where it was.
+  package var path: String = String()
+
+  package var target: String = String()
+
+  /// Whether data is written there. Otherwise it is only mounted.
+  package var written: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 }
 
-package nonisolated struct Covey_V1_RestoreStackRequest: Sendable {
+package nonisolated struct Covey_V1_RestoreStackRequest: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  package var tenant: String = String()
+  package var tenant: String {
+    get {_storage._tenant}
+    set {_uniqueStorage()._tenant = newValue}
+  }
 
   /// The stack's name when it was backed up.
-  package var name: String = String()
+  package var name: String {
+    get {_storage._name}
+    set {_uniqueStorage()._name = newValue}
+  }
 
   /// Default: all of the tenant's stores are searched.
-  package var store: String = String()
+  package var store: String {
+    get {_storage._store}
+    set {_uniqueStorage()._store = newValue}
+  }
 
   /// Takes the newest backup that is not from after this instant. Default: the newest, or that of an unfinished restore.
   package var at: SwiftProtobuf.Google_Protobuf_Timestamp {
-    get {_at ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
-    set {_at = newValue}
+    get {_storage._at ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_uniqueStorage()._at = newValue}
   }
   /// Returns true if `at` has been explicitly set.
-  package var hasAt: Bool {self._at != nil}
+  package var hasAt: Bool {_storage._at != nil}
   /// Clears the value of `at`. Subsequent reads from it will return its default value.
-  package mutating func clearAt() {self._at = nil}
+  package mutating func clearAt() {_uniqueStorage()._at = nil}
 
   /// Takes the backup with this ID instead.
-  package var backup: String = String()
+  package var backup: String {
+    get {_storage._backup}
+    set {_uniqueStorage()._backup = newValue}
+  }
 
-  /// Creates a second stack with this name, on networks of its own, without host ports and schedules.
-  package var newName: String = String()
+  /// Creates a copy with this name, which is confined like a fork.
+  package var newName: String {
+    get {_storage._newName}
+    set {_uniqueStorage()._newName = newValue}
+  }
 
   /// The node that gets its data. Default: the called node.
-  package var node: String = String()
+  package var node: String {
+    get {_storage._node}
+    set {_uniqueStorage()._node = newValue}
+  }
 
   /// Creates everything, and starts nothing. A repeat without it starts the stack.
-  package var noStart: Bool = false
+  package var noStart: Bool {
+    get {_storage._noStart}
+    set {_uniqueStorage()._noStart = newValue}
+  }
 
   /// Leaves the VMs, services and volumes that exist as they are, instead of refusing.
-  package var keepExisting: Bool = false
+  package var keepExisting: Bool {
+    get {_storage._keepExisting}
+    set {_uniqueStorage()._keepExisting = newValue}
+  }
 
   /// Only checks it, and returns the notes.
-  package var dryRun: Bool = false
+  package var dryRun: Bool {
+    get {_storage._dryRun}
+    set {_uniqueStorage()._dryRun = newValue}
+  }
+
+  package var options: Covey_V1_RestoreOptions {
+    get {_storage._options ?? Covey_V1_RestoreOptions()}
+    set {_uniqueStorage()._options = newValue}
+  }
+  /// Returns true if `options` has been explicitly set.
+  package var hasOptions: Bool {_storage._options != nil}
+  /// Clears the value of `options`. Subsequent reads from it will return its default value.
+  package mutating func clearOptions() {_uniqueStorage()._options = nil}
+
+  /// Moves the stack that has the name to the trash first.
+  package var replace: Bool {
+    get {_storage._replace}
+    set {_uniqueStorage()._replace = newValue}
+  }
+
+  /// With `replace`: also if the trash cannot keep its data.
+  package var discard: Bool {
+    get {_storage._discard}
+    set {_uniqueStorage()._discard = newValue}
+  }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _at: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Covey_V1_RestoreVolumesRequest: Sendable {
@@ -645,7 +934,7 @@ package nonisolated struct Covey_V1_VerifyBackupRequest: Sendable {
   /// The node that downloads it. Default: the called node.
   package var node: String = String()
 
-  /// How long the VM may take to become ready. Default: 5 minutes.
+  /// How long each VM may take to become ready, and the check to end. Default: 5 minutes.
   package var timeout: SwiftProtobuf.Google_Protobuf_Duration {
     get {_timeout ?? SwiftProtobuf.Google_Protobuf_Duration()}
     set {_timeout = newValue}
@@ -655,11 +944,39 @@ package nonisolated struct Covey_V1_VerifyBackupRequest: Sendable {
   /// Clears the value of `timeout`. Subsequent reads from it will return its default value.
   package mutating func clearTimeout() {self._timeout = nil}
 
+  /// Whether `name` is that of a stack, whose newest backup is taken.
+  package var ofStack: Bool = false
+
+  /// Drills a stack's backup: restores it as a confined copy, waits until that is ready, and removes it.
+  package var boot: Bool = false
+
+  /// With `boot`: what has to succeed in the copy.
+  package var check: Covey_V1_DrillCheck {
+    get {_check ?? Covey_V1_DrillCheck()}
+    set {_check = newValue}
+  }
+  /// Returns true if `check` has been explicitly set.
+  package var hasCheck: Bool {self._check != nil}
+  /// Clears the value of `check`. Subsequent reads from it will return its default value.
+  package mutating func clearCheck() {self._check = nil}
+
+  /// Only its fields for directories count, and only for those that the backup does not have.
+  package var options: Covey_V1_RestoreOptions {
+    get {_options ?? Covey_V1_RestoreOptions()}
+    set {_options = newValue}
+  }
+  /// Returns true if `options` has been explicitly set.
+  package var hasOptions: Bool {self._options != nil}
+  /// Clears the value of `options`. Subsequent reads from it will return its default value.
+  package mutating func clearOptions() {self._options = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _timeout: SwiftProtobuf.Google_Protobuf_Duration? = nil
+  fileprivate var _check: Covey_V1_DrillCheck? = nil
+  fileprivate var _options: Covey_V1_RestoreOptions? = nil
 }
 
 package nonisolated struct Covey_V1_RestoreBackupResponse: @unchecked Sendable {
@@ -727,6 +1044,12 @@ package nonisolated struct Covey_V1_RestoreBackupResponse: @unchecked Sendable {
   package var volumes: [Covey_V1_Volume] {
     get {_storage._volumes}
     set {_uniqueStorage()._volumes = newValue}
+  }
+
+  /// The directories that the request has not accepted. An error follows this message.
+  package var directories: [Covey_V1_DirectoryProposal] {
+    get {_storage._directories}
+    set {_uniqueStorage()._directories = newValue}
   }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -851,7 +1174,7 @@ nonisolated extension Covey_V1_BackupStoreStatus: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Covey_V1_Backup: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Backup"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}store\0\u{1}vm\0\u{3}vm_id\0\u{1}tenant\0\u{3}taken_at\0\u{3}size_bytes\0\u{1}scheduled\0\u{1}contents\0\u{3}volume_ids\0\u{1}service\0\u{1}position\0\u{1}stack\0\u{3}stack_contents\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}store\0\u{1}vm\0\u{3}vm_id\0\u{1}tenant\0\u{3}taken_at\0\u{3}size_bytes\0\u{1}scheduled\0\u{1}contents\0\u{3}volume_ids\0\u{1}service\0\u{1}position\0\u{1}stack\0\u{3}stack_contents\0\u{1}holds\0\u{1}lacks\0\u{3}held_for\0")
 
   fileprivate class _StorageClass {
     var _id: String = String()
@@ -868,6 +1191,9 @@ nonisolated extension Covey_V1_Backup: SwiftProtobuf.Message, SwiftProtobuf._Mes
     var _position: String? = nil
     var _stack: Covey_V1_StackBackupPart? = nil
     var _stackContents: Covey_V1_StackContents? = nil
+    var _holds: [Covey_V1_BackupItem] = []
+    var _lacks: [Covey_V1_BackupItem] = []
+    var _heldFor: [Covey_V1_BackupItem] = []
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -892,6 +1218,9 @@ nonisolated extension Covey_V1_Backup: SwiftProtobuf.Message, SwiftProtobuf._Mes
       _position = source._position
       _stack = source._stack
       _stackContents = source._stackContents
+      _holds = source._holds
+      _lacks = source._lacks
+      _heldFor = source._heldFor
     }
   }
 
@@ -924,6 +1253,9 @@ nonisolated extension Covey_V1_Backup: SwiftProtobuf.Message, SwiftProtobuf._Mes
         case 12: try { try decoder.decodeSingularStringField(value: &_storage._position) }()
         case 13: try { try decoder.decodeSingularMessageField(value: &_storage._stack) }()
         case 14: try { try decoder.decodeSingularMessageField(value: &_storage._stackContents) }()
+        case 15: try { try decoder.decodeRepeatedMessageField(value: &_storage._holds) }()
+        case 16: try { try decoder.decodeRepeatedMessageField(value: &_storage._lacks) }()
+        case 17: try { try decoder.decodeRepeatedMessageField(value: &_storage._heldFor) }()
         default: break
         }
       }
@@ -978,6 +1310,15 @@ nonisolated extension Covey_V1_Backup: SwiftProtobuf.Message, SwiftProtobuf._Mes
       try { if let v = _storage._stackContents {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 14)
       } }()
+      if !_storage._holds.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._holds, fieldNumber: 15)
+      }
+      if !_storage._lacks.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._lacks, fieldNumber: 16)
+      }
+      if !_storage._heldFor.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._heldFor, fieldNumber: 17)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1001,6 +1342,9 @@ nonisolated extension Covey_V1_Backup: SwiftProtobuf.Message, SwiftProtobuf._Mes
         if _storage._position != rhs_storage._position {return false}
         if _storage._stack != rhs_storage._stack {return false}
         if _storage._stackContents != rhs_storage._stackContents {return false}
+        if _storage._holds != rhs_storage._holds {return false}
+        if _storage._lacks != rhs_storage._lacks {return false}
+        if _storage._heldFor != rhs_storage._heldFor {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -1012,7 +1356,7 @@ nonisolated extension Covey_V1_Backup: SwiftProtobuf.Message, SwiftProtobuf._Mes
 
 nonisolated extension Covey_V1_StackBackupPart: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".StackBackupPart"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}backup\0\u{1}series\0\u{1}role\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}backup\0\u{1}series\0\u{1}role\0\u{1}lineage\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1024,12 +1368,17 @@ nonisolated extension Covey_V1_StackBackupPart: SwiftProtobuf.Message, SwiftProt
       case 2: try { try decoder.decodeSingularStringField(value: &self.backup) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.series) }()
       case 4: try { try decoder.decodeSingularStringField(value: &self.role) }()
+      case 5: try { try decoder.decodeSingularMessageField(value: &self._lineage) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.name.isEmpty {
       try visitor.visitSingularStringField(value: self.name, fieldNumber: 1)
     }
@@ -1042,6 +1391,9 @@ nonisolated extension Covey_V1_StackBackupPart: SwiftProtobuf.Message, SwiftProt
     if !self.role.isEmpty {
       try visitor.visitSingularStringField(value: self.role, fieldNumber: 4)
     }
+    try { if let v = self._lineage {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1050,6 +1402,81 @@ nonisolated extension Covey_V1_StackBackupPart: SwiftProtobuf.Message, SwiftProt
     if lhs.backup != rhs.backup {return false}
     if lhs.series != rhs.series {return false}
     if lhs.role != rhs.role {return false}
+    if lhs._lineage != rhs._lineage {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_BackupLineage: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".BackupLineage"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}parent\0\u{1}ancestors\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.parent) }()
+      case 2: try { try decoder.decodeRepeatedMessageField(value: &self.ancestors) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.parent.isEmpty {
+      try visitor.visitSingularStringField(value: self.parent, fieldNumber: 1)
+    }
+    if !self.ancestors.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.ancestors, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_BackupLineage, rhs: Covey_V1_BackupLineage) -> Bool {
+    if lhs.parent != rhs.parent {return false}
+    if lhs.ancestors != rhs.ancestors {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_BackupAncestor: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".BackupAncestor"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}series\0\u{1}until\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.series) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._until) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.series.isEmpty {
+      try visitor.visitSingularStringField(value: self.series, fieldNumber: 1)
+    }
+    try { if let v = self._until {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_BackupAncestor, rhs: Covey_V1_BackupAncestor) -> Bool {
+    if lhs.series != rhs.series {return false}
+    if lhs._until != rhs._until {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1117,7 +1544,7 @@ nonisolated extension Covey_V1_StackContents: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Covey_V1_BackupContents: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".BackupContents"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}image\0\u{1}kernel\0\u{3}root_disk_bytes\0\u{1}volumes\0\u{1}secrets\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}image\0\u{1}kernel\0\u{3}root_disk_bytes\0\u{1}volumes\0\u{1}secrets\0\u{1}directories\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1130,6 +1557,7 @@ nonisolated extension Covey_V1_BackupContents: SwiftProtobuf.Message, SwiftProto
       case 3: try { try decoder.decodeSingularInt64Field(value: &self.rootDiskBytes) }()
       case 4: try { try decoder.decodeRepeatedMessageField(value: &self.volumes) }()
       case 5: try { try decoder.decodeRepeatedStringField(value: &self.secrets) }()
+      case 6: try { try decoder.decodeRepeatedMessageField(value: &self.directories) }()
       default: break
       }
     }
@@ -1151,6 +1579,9 @@ nonisolated extension Covey_V1_BackupContents: SwiftProtobuf.Message, SwiftProto
     if !self.secrets.isEmpty {
       try visitor.visitRepeatedStringField(value: self.secrets, fieldNumber: 5)
     }
+    if !self.directories.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.directories, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1160,6 +1591,57 @@ nonisolated extension Covey_V1_BackupContents: SwiftProtobuf.Message, SwiftProto
     if lhs.rootDiskBytes != rhs.rootDiskBytes {return false}
     if lhs.volumes != rhs.volumes {return false}
     if lhs.secrets != rhs.secrets {return false}
+    if lhs.directories != rhs.directories {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_BackupDirectory: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".BackupDirectory"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}is_file\0\u{3}size_bytes\0\u{1}bind\0\u{1}omitted\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.isFile) }()
+      case 3: try { try decoder.decodeSingularInt64Field(value: &self.sizeBytes) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.bind) }()
+      case 5: try { try decoder.decodeRepeatedStringField(value: &self.omitted) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
+    }
+    if self.isFile != false {
+      try visitor.visitSingularBoolField(value: self.isFile, fieldNumber: 2)
+    }
+    if self.sizeBytes != 0 {
+      try visitor.visitSingularInt64Field(value: self.sizeBytes, fieldNumber: 3)
+    }
+    if self.bind != false {
+      try visitor.visitSingularBoolField(value: self.bind, fieldNumber: 4)
+    }
+    if !self.omitted.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.omitted, fieldNumber: 5)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_BackupDirectory, rhs: Covey_V1_BackupDirectory) -> Bool {
+    if lhs.path != rhs.path {return false}
+    if lhs.isFile != rhs.isFile {return false}
+    if lhs.sizeBytes != rhs.sizeBytes {return false}
+    if lhs.bind != rhs.bind {return false}
+    if lhs.omitted != rhs.omitted {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1426,7 +1908,7 @@ nonisolated extension Covey_V1_RemoveBackupStoreResponse: SwiftProtobuf.Message,
 
 nonisolated extension Covey_V1_CreateBackupRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateBackupRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}store\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}store\0\u{1}scope\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1438,53 +1920,7 @@ nonisolated extension Covey_V1_CreateBackupRequest: SwiftProtobuf.Message, Swift
       case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
       case 4: try { try decoder.decodeSingularStringField(value: &self.store) }()
-      default: break
-      }
-    }
-  }
-
-  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if !self.tenant.isEmpty {
-      try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 1)
-    }
-    if !self.requestID.isEmpty {
-      try visitor.visitSingularStringField(value: self.requestID, fieldNumber: 2)
-    }
-    if !self.name.isEmpty {
-      try visitor.visitSingularStringField(value: self.name, fieldNumber: 3)
-    }
-    if !self.store.isEmpty {
-      try visitor.visitSingularStringField(value: self.store, fieldNumber: 4)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  package static func ==(lhs: Covey_V1_CreateBackupRequest, rhs: Covey_V1_CreateBackupRequest) -> Bool {
-    if lhs.tenant != rhs.tenant {return false}
-    if lhs.requestID != rhs.requestID {return false}
-    if lhs.name != rhs.name {return false}
-    if lhs.store != rhs.store {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Covey_V1_ScheduleBackupsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  package static let protoMessageName: String = _protobuf_package + ".ScheduleBackupsRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}store\0\u{1}every\0\u{1}keep\0")
-
-  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
-      case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
-      case 4: try { try decoder.decodeSingularStringField(value: &self.store) }()
-      case 5: try { try decoder.decodeSingularMessageField(value: &self._every) }()
-      case 6: try { try decoder.decodeSingularInt64Field(value: &self.keep) }()
+      case 5: try { try decoder.decodeSingularMessageField(value: &self._scope) }()
       default: break
       }
     }
@@ -1507,22 +1943,165 @@ nonisolated extension Covey_V1_ScheduleBackupsRequest: SwiftProtobuf.Message, Sw
     if !self.store.isEmpty {
       try visitor.visitSingularStringField(value: self.store, fieldNumber: 4)
     }
-    try { if let v = self._every {
+    try { if let v = self._scope {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
     } }()
-    if self.keep != 0 {
-      try visitor.visitSingularInt64Field(value: self.keep, fieldNumber: 6)
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_CreateBackupRequest, rhs: Covey_V1_CreateBackupRequest) -> Bool {
+    if lhs.tenant != rhs.tenant {return false}
+    if lhs.requestID != rhs.requestID {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs.store != rhs.store {return false}
+    if lhs._scope != rhs._scope {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_ScheduleBackupsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ScheduleBackupsRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}store\0\u{1}every\0\u{1}keep\0\u{3}keep_daily\0\u{3}keep_weekly\0\u{1}scope\0\u{3}replace_scope\0\u{3}verify_every\0\u{1}check\0")
+
+  fileprivate class _StorageClass {
+    var _tenant: String = String()
+    var _requestID: String = String()
+    var _name: String = String()
+    var _store: String = String()
+    var _every: SwiftProtobuf.Google_Protobuf_Duration? = nil
+    var _keep: Int64 = 0
+    var _keepDaily: Int64? = nil
+    var _keepWeekly: Int64? = nil
+    var _scope: Covey_V1_BackupScope? = nil
+    var _replaceScope: Bool = false
+    var _verifyEvery: SwiftProtobuf.Google_Protobuf_Duration? = nil
+    var _check: Covey_V1_DrillCheck? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _tenant = source._tenant
+      _requestID = source._requestID
+      _name = source._name
+      _store = source._store
+      _every = source._every
+      _keep = source._keep
+      _keepDaily = source._keepDaily
+      _keepWeekly = source._keepWeekly
+      _scope = source._scope
+      _replaceScope = source._replaceScope
+      _verifyEvery = source._verifyEvery
+      _check = source._check
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._tenant) }()
+        case 2: try { try decoder.decodeSingularStringField(value: &_storage._requestID) }()
+        case 3: try { try decoder.decodeSingularStringField(value: &_storage._name) }()
+        case 4: try { try decoder.decodeSingularStringField(value: &_storage._store) }()
+        case 5: try { try decoder.decodeSingularMessageField(value: &_storage._every) }()
+        case 6: try { try decoder.decodeSingularInt64Field(value: &_storage._keep) }()
+        case 7: try { try decoder.decodeSingularInt64Field(value: &_storage._keepDaily) }()
+        case 8: try { try decoder.decodeSingularInt64Field(value: &_storage._keepWeekly) }()
+        case 9: try { try decoder.decodeSingularMessageField(value: &_storage._scope) }()
+        case 10: try { try decoder.decodeSingularBoolField(value: &_storage._replaceScope) }()
+        case 11: try { try decoder.decodeSingularMessageField(value: &_storage._verifyEvery) }()
+        case 12: try { try decoder.decodeSingularMessageField(value: &_storage._check) }()
+        default: break
+        }
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._tenant.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._tenant, fieldNumber: 1)
+      }
+      if !_storage._requestID.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._requestID, fieldNumber: 2)
+      }
+      if !_storage._name.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._name, fieldNumber: 3)
+      }
+      if !_storage._store.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._store, fieldNumber: 4)
+      }
+      try { if let v = _storage._every {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+      } }()
+      if _storage._keep != 0 {
+        try visitor.visitSingularInt64Field(value: _storage._keep, fieldNumber: 6)
+      }
+      try { if let v = _storage._keepDaily {
+        try visitor.visitSingularInt64Field(value: v, fieldNumber: 7)
+      } }()
+      try { if let v = _storage._keepWeekly {
+        try visitor.visitSingularInt64Field(value: v, fieldNumber: 8)
+      } }()
+      try { if let v = _storage._scope {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
+      } }()
+      if _storage._replaceScope != false {
+        try visitor.visitSingularBoolField(value: _storage._replaceScope, fieldNumber: 10)
+      }
+      try { if let v = _storage._verifyEvery {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 11)
+      } }()
+      try { if let v = _storage._check {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 12)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_ScheduleBackupsRequest, rhs: Covey_V1_ScheduleBackupsRequest) -> Bool {
-    if lhs.tenant != rhs.tenant {return false}
-    if lhs.requestID != rhs.requestID {return false}
-    if lhs.name != rhs.name {return false}
-    if lhs.store != rhs.store {return false}
-    if lhs._every != rhs._every {return false}
-    if lhs.keep != rhs.keep {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._tenant != rhs_storage._tenant {return false}
+        if _storage._requestID != rhs_storage._requestID {return false}
+        if _storage._name != rhs_storage._name {return false}
+        if _storage._store != rhs_storage._store {return false}
+        if _storage._every != rhs_storage._every {return false}
+        if _storage._keep != rhs_storage._keep {return false}
+        if _storage._keepDaily != rhs_storage._keepDaily {return false}
+        if _storage._keepWeekly != rhs_storage._keepWeekly {return false}
+        if _storage._scope != rhs_storage._scope {return false}
+        if _storage._replaceScope != rhs_storage._replaceScope {return false}
+        if _storage._verifyEvery != rhs_storage._verifyEvery {return false}
+        if _storage._check != rhs_storage._check {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1695,7 +2274,7 @@ nonisolated extension Covey_V1_DeleteBackupRequest: SwiftProtobuf.Message, Swift
 
 nonisolated extension Covey_V1_RestoreBackupRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RestoreBackupRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0\u{1}store\0\u{1}vm\0\u{1}node\0\u{3}no_start\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0\u{1}store\0\u{1}vm\0\u{1}node\0\u{3}no_start\0\u{1}options\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1709,65 +2288,7 @@ nonisolated extension Covey_V1_RestoreBackupRequest: SwiftProtobuf.Message, Swif
       case 4: try { try decoder.decodeSingularStringField(value: &self.vm) }()
       case 5: try { try decoder.decodeSingularStringField(value: &self.node) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.noStart) }()
-      default: break
-      }
-    }
-  }
-
-  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if !self.tenant.isEmpty {
-      try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 1)
-    }
-    if !self.name.isEmpty {
-      try visitor.visitSingularStringField(value: self.name, fieldNumber: 2)
-    }
-    if !self.store.isEmpty {
-      try visitor.visitSingularStringField(value: self.store, fieldNumber: 3)
-    }
-    if !self.vm.isEmpty {
-      try visitor.visitSingularStringField(value: self.vm, fieldNumber: 4)
-    }
-    if !self.node.isEmpty {
-      try visitor.visitSingularStringField(value: self.node, fieldNumber: 5)
-    }
-    if self.noStart != false {
-      try visitor.visitSingularBoolField(value: self.noStart, fieldNumber: 6)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  package static func ==(lhs: Covey_V1_RestoreBackupRequest, rhs: Covey_V1_RestoreBackupRequest) -> Bool {
-    if lhs.tenant != rhs.tenant {return false}
-    if lhs.name != rhs.name {return false}
-    if lhs.store != rhs.store {return false}
-    if lhs.vm != rhs.vm {return false}
-    if lhs.node != rhs.node {return false}
-    if lhs.noStart != rhs.noStart {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Covey_V1_RestoreStackRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  package static let protoMessageName: String = _protobuf_package + ".RestoreStackRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0\u{1}store\0\u{1}at\0\u{1}backup\0\u{3}new_name\0\u{1}node\0\u{3}no_start\0\u{3}keep_existing\0\u{3}dry_run\0")
-
-  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self.name) }()
-      case 3: try { try decoder.decodeSingularStringField(value: &self.store) }()
-      case 4: try { try decoder.decodeSingularMessageField(value: &self._at) }()
-      case 5: try { try decoder.decodeSingularStringField(value: &self.backup) }()
-      case 6: try { try decoder.decodeSingularStringField(value: &self.newName) }()
-      case 7: try { try decoder.decodeSingularStringField(value: &self.node) }()
-      case 8: try { try decoder.decodeSingularBoolField(value: &self.noStart) }()
-      case 9: try { try decoder.decodeSingularBoolField(value: &self.keepExisting) }()
-      case 10: try { try decoder.decodeSingularBoolField(value: &self.dryRun) }()
+      case 7: try { try decoder.decodeSingularMessageField(value: &self._options) }()
       default: break
       }
     }
@@ -1787,41 +2308,277 @@ nonisolated extension Covey_V1_RestoreStackRequest: SwiftProtobuf.Message, Swift
     if !self.store.isEmpty {
       try visitor.visitSingularStringField(value: self.store, fieldNumber: 3)
     }
-    try { if let v = self._at {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
-    } }()
-    if !self.backup.isEmpty {
-      try visitor.visitSingularStringField(value: self.backup, fieldNumber: 5)
-    }
-    if !self.newName.isEmpty {
-      try visitor.visitSingularStringField(value: self.newName, fieldNumber: 6)
+    if !self.vm.isEmpty {
+      try visitor.visitSingularStringField(value: self.vm, fieldNumber: 4)
     }
     if !self.node.isEmpty {
-      try visitor.visitSingularStringField(value: self.node, fieldNumber: 7)
+      try visitor.visitSingularStringField(value: self.node, fieldNumber: 5)
     }
     if self.noStart != false {
-      try visitor.visitSingularBoolField(value: self.noStart, fieldNumber: 8)
+      try visitor.visitSingularBoolField(value: self.noStart, fieldNumber: 6)
     }
-    if self.keepExisting != false {
-      try visitor.visitSingularBoolField(value: self.keepExisting, fieldNumber: 9)
+    try { if let v = self._options {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_RestoreBackupRequest, rhs: Covey_V1_RestoreBackupRequest) -> Bool {
+    if lhs.tenant != rhs.tenant {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs.store != rhs.store {return false}
+    if lhs.vm != rhs.vm {return false}
+    if lhs.node != rhs.node {return false}
+    if lhs.noStart != rhs.noStart {return false}
+    if lhs._options != rhs._options {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_RestoreOptions: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".RestoreOptions"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keep\0\u{1}egress\0\u{1}directories\0\u{3}accept_directories\0\u{1}exclude\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedStringField(value: &self.keep) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self._egress) }()
+      case 3: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.directories) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.acceptDirectories) }()
+      case 5: try { try decoder.decodeRepeatedStringField(value: &self.exclude) }()
+      default: break
+      }
     }
-    if self.dryRun != false {
-      try visitor.visitSingularBoolField(value: self.dryRun, fieldNumber: 10)
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.keep.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.keep, fieldNumber: 1)
+    }
+    try { if let v = self._egress {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 2)
+    } }()
+    if !self.directories.isEmpty {
+      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.directories, fieldNumber: 3)
+    }
+    if self.acceptDirectories != false {
+      try visitor.visitSingularBoolField(value: self.acceptDirectories, fieldNumber: 4)
+    }
+    if !self.exclude.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.exclude, fieldNumber: 5)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_RestoreOptions, rhs: Covey_V1_RestoreOptions) -> Bool {
+    if lhs.keep != rhs.keep {return false}
+    if lhs._egress != rhs._egress {return false}
+    if lhs.directories != rhs.directories {return false}
+    if lhs.acceptDirectories != rhs.acceptDirectories {return false}
+    if lhs.exclude != rhs.exclude {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_DirectoryProposal: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".DirectoryProposal"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}target\0\u{1}written\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.target) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.written) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
+    }
+    if !self.target.isEmpty {
+      try visitor.visitSingularStringField(value: self.target, fieldNumber: 2)
+    }
+    if self.written != false {
+      try visitor.visitSingularBoolField(value: self.written, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_DirectoryProposal, rhs: Covey_V1_DirectoryProposal) -> Bool {
+    if lhs.path != rhs.path {return false}
+    if lhs.target != rhs.target {return false}
+    if lhs.written != rhs.written {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_RestoreStackRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".RestoreStackRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0\u{1}store\0\u{1}at\0\u{1}backup\0\u{3}new_name\0\u{1}node\0\u{3}no_start\0\u{3}keep_existing\0\u{3}dry_run\0\u{1}options\0\u{1}replace\0\u{1}discard\0")
+
+  fileprivate class _StorageClass {
+    var _tenant: String = String()
+    var _name: String = String()
+    var _store: String = String()
+    var _at: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+    var _backup: String = String()
+    var _newName: String = String()
+    var _node: String = String()
+    var _noStart: Bool = false
+    var _keepExisting: Bool = false
+    var _dryRun: Bool = false
+    var _options: Covey_V1_RestoreOptions? = nil
+    var _replace: Bool = false
+    var _discard: Bool = false
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _tenant = source._tenant
+      _name = source._name
+      _store = source._store
+      _at = source._at
+      _backup = source._backup
+      _newName = source._newName
+      _node = source._node
+      _noStart = source._noStart
+      _keepExisting = source._keepExisting
+      _dryRun = source._dryRun
+      _options = source._options
+      _replace = source._replace
+      _discard = source._discard
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._tenant) }()
+        case 2: try { try decoder.decodeSingularStringField(value: &_storage._name) }()
+        case 3: try { try decoder.decodeSingularStringField(value: &_storage._store) }()
+        case 4: try { try decoder.decodeSingularMessageField(value: &_storage._at) }()
+        case 5: try { try decoder.decodeSingularStringField(value: &_storage._backup) }()
+        case 6: try { try decoder.decodeSingularStringField(value: &_storage._newName) }()
+        case 7: try { try decoder.decodeSingularStringField(value: &_storage._node) }()
+        case 8: try { try decoder.decodeSingularBoolField(value: &_storage._noStart) }()
+        case 9: try { try decoder.decodeSingularBoolField(value: &_storage._keepExisting) }()
+        case 10: try { try decoder.decodeSingularBoolField(value: &_storage._dryRun) }()
+        case 11: try { try decoder.decodeSingularMessageField(value: &_storage._options) }()
+        case 12: try { try decoder.decodeSingularBoolField(value: &_storage._replace) }()
+        case 13: try { try decoder.decodeSingularBoolField(value: &_storage._discard) }()
+        default: break
+        }
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._tenant.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._tenant, fieldNumber: 1)
+      }
+      if !_storage._name.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._name, fieldNumber: 2)
+      }
+      if !_storage._store.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._store, fieldNumber: 3)
+      }
+      try { if let v = _storage._at {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+      } }()
+      if !_storage._backup.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._backup, fieldNumber: 5)
+      }
+      if !_storage._newName.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._newName, fieldNumber: 6)
+      }
+      if !_storage._node.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._node, fieldNumber: 7)
+      }
+      if _storage._noStart != false {
+        try visitor.visitSingularBoolField(value: _storage._noStart, fieldNumber: 8)
+      }
+      if _storage._keepExisting != false {
+        try visitor.visitSingularBoolField(value: _storage._keepExisting, fieldNumber: 9)
+      }
+      if _storage._dryRun != false {
+        try visitor.visitSingularBoolField(value: _storage._dryRun, fieldNumber: 10)
+      }
+      try { if let v = _storage._options {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 11)
+      } }()
+      if _storage._replace != false {
+        try visitor.visitSingularBoolField(value: _storage._replace, fieldNumber: 12)
+      }
+      if _storage._discard != false {
+        try visitor.visitSingularBoolField(value: _storage._discard, fieldNumber: 13)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_RestoreStackRequest, rhs: Covey_V1_RestoreStackRequest) -> Bool {
-    if lhs.tenant != rhs.tenant {return false}
-    if lhs.name != rhs.name {return false}
-    if lhs.store != rhs.store {return false}
-    if lhs._at != rhs._at {return false}
-    if lhs.backup != rhs.backup {return false}
-    if lhs.newName != rhs.newName {return false}
-    if lhs.node != rhs.node {return false}
-    if lhs.noStart != rhs.noStart {return false}
-    if lhs.keepExisting != rhs.keepExisting {return false}
-    if lhs.dryRun != rhs.dryRun {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._tenant != rhs_storage._tenant {return false}
+        if _storage._name != rhs_storage._name {return false}
+        if _storage._store != rhs_storage._store {return false}
+        if _storage._at != rhs_storage._at {return false}
+        if _storage._backup != rhs_storage._backup {return false}
+        if _storage._newName != rhs_storage._newName {return false}
+        if _storage._node != rhs_storage._node {return false}
+        if _storage._noStart != rhs_storage._noStart {return false}
+        if _storage._keepExisting != rhs_storage._keepExisting {return false}
+        if _storage._dryRun != rhs_storage._dryRun {return false}
+        if _storage._options != rhs_storage._options {return false}
+        if _storage._replace != rhs_storage._replace {return false}
+        if _storage._discard != rhs_storage._discard {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1894,7 +2651,7 @@ nonisolated extension Covey_V1_RestoreVolumesRequest: SwiftProtobuf.Message, Swi
 
 nonisolated extension Covey_V1_VerifyBackupRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".VerifyBackupRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0\u{1}store\0\u{1}node\0\u{1}timeout\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0\u{1}store\0\u{1}node\0\u{1}timeout\0\u{3}of_stack\0\u{1}boot\0\u{1}check\0\u{1}options\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1907,6 +2664,10 @@ nonisolated extension Covey_V1_VerifyBackupRequest: SwiftProtobuf.Message, Swift
       case 3: try { try decoder.decodeSingularStringField(value: &self.store) }()
       case 4: try { try decoder.decodeSingularStringField(value: &self.node) }()
       case 5: try { try decoder.decodeSingularMessageField(value: &self._timeout) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.ofStack) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.boot) }()
+      case 8: try { try decoder.decodeSingularMessageField(value: &self._check) }()
+      case 9: try { try decoder.decodeSingularMessageField(value: &self._options) }()
       default: break
       }
     }
@@ -1932,6 +2693,18 @@ nonisolated extension Covey_V1_VerifyBackupRequest: SwiftProtobuf.Message, Swift
     try { if let v = self._timeout {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
     } }()
+    if self.ofStack != false {
+      try visitor.visitSingularBoolField(value: self.ofStack, fieldNumber: 6)
+    }
+    if self.boot != false {
+      try visitor.visitSingularBoolField(value: self.boot, fieldNumber: 7)
+    }
+    try { if let v = self._check {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+    } }()
+    try { if let v = self._options {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1941,6 +2714,10 @@ nonisolated extension Covey_V1_VerifyBackupRequest: SwiftProtobuf.Message, Swift
     if lhs.store != rhs.store {return false}
     if lhs.node != rhs.node {return false}
     if lhs._timeout != rhs._timeout {return false}
+    if lhs.ofStack != rhs.ofStack {return false}
+    if lhs.boot != rhs.boot {return false}
+    if lhs._check != rhs._check {return false}
+    if lhs._options != rhs._options {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1948,7 +2725,7 @@ nonisolated extension Covey_V1_VerifyBackupRequest: SwiftProtobuf.Message, Swift
 
 nonisolated extension Covey_V1_RestoreBackupResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RestoreBackupResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}stage\0\u{1}backup\0\u{3}virtual_machine\0\u{1}operation\0\u{1}notes\0\u{1}stack\0\u{1}volumes\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}stage\0\u{1}backup\0\u{3}virtual_machine\0\u{1}operation\0\u{1}notes\0\u{1}stack\0\u{1}volumes\0\u{1}directories\0")
 
   fileprivate class _StorageClass {
     var _stage: Covey_V1_OperationStage? = nil
@@ -1958,6 +2735,7 @@ nonisolated extension Covey_V1_RestoreBackupResponse: SwiftProtobuf.Message, Swi
     var _notes: [String] = []
     var _stack: Covey_V1_Stack? = nil
     var _volumes: [Covey_V1_Volume] = []
+    var _directories: [Covey_V1_DirectoryProposal] = []
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1975,6 +2753,7 @@ nonisolated extension Covey_V1_RestoreBackupResponse: SwiftProtobuf.Message, Swi
       _notes = source._notes
       _stack = source._stack
       _volumes = source._volumes
+      _directories = source._directories
     }
   }
 
@@ -2000,6 +2779,7 @@ nonisolated extension Covey_V1_RestoreBackupResponse: SwiftProtobuf.Message, Swi
         case 5: try { try decoder.decodeRepeatedStringField(value: &_storage._notes) }()
         case 6: try { try decoder.decodeSingularMessageField(value: &_storage._stack) }()
         case 7: try { try decoder.decodeRepeatedMessageField(value: &_storage._volumes) }()
+        case 8: try { try decoder.decodeRepeatedMessageField(value: &_storage._directories) }()
         default: break
         }
       }
@@ -2033,6 +2813,9 @@ nonisolated extension Covey_V1_RestoreBackupResponse: SwiftProtobuf.Message, Swi
       if !_storage._volumes.isEmpty {
         try visitor.visitRepeatedMessageField(value: _storage._volumes, fieldNumber: 7)
       }
+      if !_storage._directories.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._directories, fieldNumber: 8)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -2049,6 +2832,7 @@ nonisolated extension Covey_V1_RestoreBackupResponse: SwiftProtobuf.Message, Swi
         if _storage._notes != rhs_storage._notes {return false}
         if _storage._stack != rhs_storage._stack {return false}
         if _storage._volumes != rhs_storage._volumes {return false}
+        if _storage._directories != rhs_storage._directories {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -350,6 +350,37 @@ package nonisolated struct Covey_V1_BackupParameters: Sendable {
 
   package var scheduled: Bool = false
 
+  package var scope: Covey_V1_BackupScope {
+    get {_scope ?? Covey_V1_BackupScope()}
+    set {_scope = newValue}
+  }
+  /// Returns true if `scope` has been explicitly set.
+  package var hasScope: Bool {self._scope != nil}
+  /// Clears the value of `scope`. Subsequent reads from it will return its default value.
+  package mutating func clearScope() {self._scope = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _scope: Covey_V1_BackupScope? = nil
+}
+
+/// What a user has said of the host directories of a backup, and of members that are gone.
+package nonisolated struct Covey_V1_BackupScope: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The paths of mounted directories that are not backed up by default.
+  package var include: [String] = []
+
+  /// The paths of mounted directories or of their parts, and the names of members.
+  package var exclude: [String] = []
+
+  /// Whether every directory has to be named. A request cannot set it.
+  package var needsNames: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -706,7 +737,7 @@ nonisolated extension Covey_V1_OperationSpec: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Covey_V1_BackupParameters: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".BackupParameters"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}machine\0\u{1}store\0\u{1}scheduled\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}machine\0\u{1}store\0\u{1}scheduled\0\u{1}scope\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -717,12 +748,17 @@ nonisolated extension Covey_V1_BackupParameters: SwiftProtobuf.Message, SwiftPro
       case 1: try { try decoder.decodeSingularStringField(value: &self.machine) }()
       case 2: try { try decoder.decodeSingularStringField(value: &self.store) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.scheduled) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._scope) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.machine.isEmpty {
       try visitor.visitSingularStringField(value: self.machine, fieldNumber: 1)
     }
@@ -732,6 +768,9 @@ nonisolated extension Covey_V1_BackupParameters: SwiftProtobuf.Message, SwiftPro
     if self.scheduled != false {
       try visitor.visitSingularBoolField(value: self.scheduled, fieldNumber: 3)
     }
+    try { if let v = self._scope {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -739,6 +778,47 @@ nonisolated extension Covey_V1_BackupParameters: SwiftProtobuf.Message, SwiftPro
     if lhs.machine != rhs.machine {return false}
     if lhs.store != rhs.store {return false}
     if lhs.scheduled != rhs.scheduled {return false}
+    if lhs._scope != rhs._scope {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_BackupScope: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".BackupScope"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}include\0\u{1}exclude\0\u{3}needs_names\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedStringField(value: &self.include) }()
+      case 2: try { try decoder.decodeRepeatedStringField(value: &self.exclude) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.needsNames) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.include.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.include, fieldNumber: 1)
+    }
+    if !self.exclude.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.exclude, fieldNumber: 2)
+    }
+    if self.needsNames != false {
+      try visitor.visitSingularBoolField(value: self.needsNames, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_BackupScope, rhs: Covey_V1_BackupScope) -> Bool {
+    if lhs.include != rhs.include {return false}
+    if lhs.exclude != rhs.exclude {return false}
+    if lhs.needsNames != rhs.needsNames {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -106,7 +106,7 @@ package nonisolated struct Covey_V1_Stack: @unchecked Sendable {
     set {_uniqueStorage()._sleeping = newValue}
   }
 
-  /// The stack that it was forked from.
+  /// The stack that it is a copy of.
   package var original: String {
     get {_storage._original ?? String()}
     set {_uniqueStorage()._original = newValue}
@@ -126,11 +126,76 @@ package nonisolated struct Covey_V1_Stack: @unchecked Sendable {
   /// Clears the value of `expiresAt`. Subsequent reads from it will return its default value.
   package mutating func clearExpiresAt() {_uniqueStorage()._expiresAt = nil}
 
+  /// Absent before its first drill.
+  package var drill: Covey_V1_DrillStatus {
+    get {_storage._drill ?? Covey_V1_DrillStatus()}
+    set {_uniqueStorage()._drill = newValue}
+  }
+  /// Returns true if `drill` has been explicitly set.
+  package var hasDrill: Bool {_storage._drill != nil}
+  /// Clears the value of `drill`. Subsequent reads from it will return its default value.
+  package mutating func clearDrill() {_uniqueStorage()._drill = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// How a stack's drills have gone.
+package nonisolated struct Covey_V1_DrillStatus: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// When the last one ended.
+  package var endedAt: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_endedAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_endedAt = newValue}
+  }
+  /// Returns true if `endedAt` has been explicitly set.
+  package var hasEndedAt: Bool {self._endedAt != nil}
+  /// Clears the value of `endedAt`. Subsequent reads from it will return its default value.
+  package mutating func clearEndedAt() {self._endedAt = nil}
+
+  /// Why that failed.
+  package var lastError: Covey_V1_Error {
+    get {_lastError ?? Covey_V1_Error()}
+    set {_lastError = newValue}
+  }
+  /// Returns true if `lastError` has been explicitly set.
+  package var hasLastError: Bool {self._lastError != nil}
+  /// Clears the value of `lastError`. Subsequent reads from it will return its default value.
+  package mutating func clearLastError() {self._lastError = nil}
+
+  package var passedAt: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_passedAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_passedAt = newValue}
+  }
+  /// Returns true if `passedAt` has been explicitly set.
+  package var hasPassedAt: Bool {self._passedAt != nil}
+  /// Clears the value of `passedAt`. Subsequent reads from it will return its default value.
+  package mutating func clearPassedAt() {self._passedAt = nil}
+
+  /// The ID of the backup that has passed then.
+  package var passed: String {
+    get {_passed ?? String()}
+    set {_passed = newValue}
+  }
+  /// Returns true if `passed` has been explicitly set.
+  package var hasPassed: Bool {self._passed != nil}
+  /// Clears the value of `passed`. Subsequent reads from it will return its default value.
+  package mutating func clearPassed() {self._passed = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _endedAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+  fileprivate var _lastError: Covey_V1_Error? = nil
+  fileprivate var _passedAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+  fileprivate var _passed: String? = nil
 }
 
 package nonisolated struct Covey_V1_ListStacksRequest: Sendable {
@@ -422,7 +487,7 @@ package nonisolated struct Covey_V1_ForkStackRequest: Sendable {
   /// Clears the value of `idle`. Subsequent reads from it will return its default value.
   package mutating func clearIdle() {self._idle = nil}
 
-  /// What the copy gets of `egress`, `secrets`, `replicas`, `backups` and `cluster-ports`.
+  /// What the copy gets of `egress`, `secrets`, `replicas`, `backups`, `labels` and `cluster-ports`.
   package var keep: [String] = []
 
   /// The egress policy of the copy's networks, as in NetworkSpec. Default: closed.
@@ -584,7 +649,7 @@ fileprivate nonisolated let _protobuf_package = "covey.v1"
 
 nonisolated extension Covey_V1_Stack: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Stack"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}tenant\0\u{1}kind\0\u{1}machines\0\u{1}services\0\u{1}volumes\0\u{1}running\0\u{1}backups\0\u{1}backup\0\u{1}warning\0\u{1}sleeping\0\u{1}original\0\u{3}expires_at\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}tenant\0\u{1}kind\0\u{1}machines\0\u{1}services\0\u{1}volumes\0\u{1}running\0\u{1}backups\0\u{1}backup\0\u{1}warning\0\u{1}sleeping\0\u{1}original\0\u{3}expires_at\0\u{1}drill\0")
 
   fileprivate class _StorageClass {
     var _name: String = String()
@@ -600,6 +665,7 @@ nonisolated extension Covey_V1_Stack: SwiftProtobuf.Message, SwiftProtobuf._Mess
     var _sleeping: Int64 = 0
     var _original: String? = nil
     var _expiresAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+    var _drill: Covey_V1_DrillStatus? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -623,6 +689,7 @@ nonisolated extension Covey_V1_Stack: SwiftProtobuf.Message, SwiftProtobuf._Mess
       _sleeping = source._sleeping
       _original = source._original
       _expiresAt = source._expiresAt
+      _drill = source._drill
     }
   }
 
@@ -654,6 +721,7 @@ nonisolated extension Covey_V1_Stack: SwiftProtobuf.Message, SwiftProtobuf._Mess
         case 11: try { try decoder.decodeSingularInt64Field(value: &_storage._sleeping) }()
         case 12: try { try decoder.decodeSingularStringField(value: &_storage._original) }()
         case 13: try { try decoder.decodeSingularMessageField(value: &_storage._expiresAt) }()
+        case 14: try { try decoder.decodeSingularMessageField(value: &_storage._drill) }()
         default: break
         }
       }
@@ -705,6 +773,9 @@ nonisolated extension Covey_V1_Stack: SwiftProtobuf.Message, SwiftProtobuf._Mess
       try { if let v = _storage._expiresAt {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 13)
       } }()
+      try { if let v = _storage._drill {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 14)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -727,10 +798,60 @@ nonisolated extension Covey_V1_Stack: SwiftProtobuf.Message, SwiftProtobuf._Mess
         if _storage._sleeping != rhs_storage._sleeping {return false}
         if _storage._original != rhs_storage._original {return false}
         if _storage._expiresAt != rhs_storage._expiresAt {return false}
+        if _storage._drill != rhs_storage._drill {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_DrillStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".DrillStatus"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}ended_at\0\u{3}last_error\0\u{3}passed_at\0\u{1}passed\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._endedAt) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._lastError) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._passedAt) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self._passed) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._endedAt {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try { if let v = self._lastError {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    try { if let v = self._passedAt {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    try { if let v = self._passed {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 4)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_DrillStatus, rhs: Covey_V1_DrillStatus) -> Bool {
+    if lhs._endedAt != rhs._endedAt {return false}
+    if lhs._lastError != rhs._lastError {return false}
+    if lhs._passedAt != rhs._passedAt {return false}
+    if lhs._passed != rhs._passed {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -1486,14 +1486,110 @@ package nonisolated struct Covey_V1_MachineOrigin: Sendable {
 }
 
 /// Periodic backups of a VM.
-package nonisolated struct Covey_V1_BackupSchedule: Sendable {
+package nonisolated struct Covey_V1_BackupSchedule: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  package var store: String = String()
+  package var store: String {
+    get {_storage._store}
+    set {_uniqueStorage()._store = newValue}
+  }
 
   /// The interval between backups.
+  package var every: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_storage._every ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_uniqueStorage()._every = newValue}
+  }
+  /// Returns true if `every` has been explicitly set.
+  package var hasEvery: Bool {_storage._every != nil}
+  /// Clears the value of `every`. Subsequent reads from it will return its default value.
+  package mutating func clearEvery() {_uniqueStorage()._every = nil}
+
+  /// The number of scheduled backups to keep.
+  package var keep: Int64 {
+    get {_storage._keep}
+    set {_uniqueStorage()._keep = newValue}
+  }
+
+  /// When the schedule was set.
+  package var since: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_storage._since ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_uniqueStorage()._since = newValue}
+  }
+  /// Returns true if `since` has been explicitly set.
+  package var hasSince: Bool {_storage._since != nil}
+  /// Clears the value of `since`. Subsequent reads from it will return its default value.
+  package mutating func clearSince() {_uniqueStorage()._since = nil}
+
+  /// Backups from before this instant never expire. A restore of the cluster's state sets it.
+  package var retainsBefore: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_storage._retainsBefore ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_uniqueStorage()._retainsBefore = newValue}
+  }
+  /// Returns true if `retainsBefore` has been explicitly set.
+  package var hasRetainsBefore: Bool {_storage._retainsBefore != nil}
+  /// Clears the value of `retainsBefore`. Subsequent reads from it will return its default value.
+  package mutating func clearRetainsBefore() {_uniqueStorage()._retainsBefore = nil}
+
+  /// Whether a service has it, and keeps the schedules of its VMs equal to it.
+  package var ofService: Bool {
+    get {_storage._ofService}
+    set {_uniqueStorage()._ofService = newValue}
+  }
+
+  /// The number of days of which one backup is kept.
+  package var keepDaily: Int64 {
+    get {_storage._keepDaily ?? 0}
+    set {_uniqueStorage()._keepDaily = newValue}
+  }
+  /// Returns true if `keepDaily` has been explicitly set.
+  package var hasKeepDaily: Bool {_storage._keepDaily != nil}
+  /// Clears the value of `keepDaily`. Subsequent reads from it will return its default value.
+  package mutating func clearKeepDaily() {_uniqueStorage()._keepDaily = nil}
+
+  package var keepWeekly: Int64 {
+    get {_storage._keepWeekly ?? 0}
+    set {_uniqueStorage()._keepWeekly = newValue}
+  }
+  /// Returns true if `keepWeekly` has been explicitly set.
+  package var hasKeepWeekly: Bool {_storage._keepWeekly != nil}
+  /// Clears the value of `keepWeekly`. Subsequent reads from it will return its default value.
+  package mutating func clearKeepWeekly() {_uniqueStorage()._keepWeekly = nil}
+
+  /// Absent if a release that backed up no directories has set the schedule.
+  package var directories: Covey_V1_BackupScope {
+    get {_storage._directories ?? Covey_V1_BackupScope()}
+    set {_uniqueStorage()._directories = newValue}
+  }
+  /// Returns true if `directories` has been explicitly set.
+  package var hasDirectories: Bool {_storage._directories != nil}
+  /// Clears the value of `directories`. Subsequent reads from it will return its default value.
+  package mutating func clearDirectories() {_uniqueStorage()._directories = nil}
+
+  /// Only a stack's schedule has one.
+  package var drill: Covey_V1_DrillSchedule {
+    get {_storage._drill ?? Covey_V1_DrillSchedule()}
+    set {_uniqueStorage()._drill = newValue}
+  }
+  /// Returns true if `drill` has been explicitly set.
+  package var hasDrill: Bool {_storage._drill != nil}
+  /// Clears the value of `drill`. Subsequent reads from it will return its default value.
+  package mutating func clearDrill() {_uniqueStorage()._drill = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// Periodic drills of a stack's newest backup.
+package nonisolated struct Covey_V1_DrillSchedule: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
   package var every: SwiftProtobuf.Google_Protobuf_Duration {
     get {_every ?? SwiftProtobuf.Google_Protobuf_Duration()}
     set {_every = newValue}
@@ -1503,10 +1599,16 @@ package nonisolated struct Covey_V1_BackupSchedule: Sendable {
   /// Clears the value of `every`. Subsequent reads from it will return its default value.
   package mutating func clearEvery() {self._every = nil}
 
-  /// The number of scheduled backups to keep.
-  package var keep: Int64 = 0
+  package var check: Covey_V1_DrillCheck {
+    get {_check ?? Covey_V1_DrillCheck()}
+    set {_check = newValue}
+  }
+  /// Returns true if `check` has been explicitly set.
+  package var hasCheck: Bool {self._check != nil}
+  /// Clears the value of `check`. Subsequent reads from it will return its default value.
+  package mutating func clearCheck() {self._check = nil}
 
-  /// When the schedule was set.
+  /// When it was set.
   package var since: SwiftProtobuf.Google_Protobuf_Timestamp {
     get {_since ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
     set {_since = newValue}
@@ -1516,114 +1618,157 @@ package nonisolated struct Covey_V1_BackupSchedule: Sendable {
   /// Clears the value of `since`. Subsequent reads from it will return its default value.
   package mutating func clearSince() {self._since = nil}
 
-  /// Backups from before this instant never expire. A restore of the cluster's state sets it.
-  package var retainsBefore: SwiftProtobuf.Google_Protobuf_Timestamp {
-    get {_retainsBefore ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
-    set {_retainsBefore = newValue}
-  }
-  /// Returns true if `retainsBefore` has been explicitly set.
-  package var hasRetainsBefore: Bool {self._retainsBefore != nil}
-  /// Clears the value of `retainsBefore`. Subsequent reads from it will return its default value.
-  package mutating func clearRetainsBefore() {self._retainsBefore = nil}
-
-  /// Whether a service has it, and keeps the schedules of its VMs equal to it.
-  package var ofService: Bool = false
-
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _every: SwiftProtobuf.Google_Protobuf_Duration? = nil
+  fileprivate var _check: Covey_V1_DrillCheck? = nil
   fileprivate var _since: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
-  fileprivate var _retainsBefore: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+}
+
+/// A command that has to succeed in the copy that a drill has restored.
+package nonisolated struct Covey_V1_DrillCheck: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// A VM, a service or a Compose service, by its name in the original. Empty if the stack has only one.
+  package var member: String = String()
+
+  package var command: [String] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// Something that a backup holds or lacks.
+package nonisolated struct Covey_V1_BackupItem: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// One of `vm`, `service`, `volume` and `directory`.
+  package var kind: String = String()
+
+  /// A directory's is its path.
+  package var name: String = String()
+
+  /// A volume's ID, or that of a directory's node.
+  package var id: String {
+    get {_id ?? String()}
+    set {_id = newValue}
+  }
+  /// Returns true if `id` has been explicitly set.
+  package var hasID: Bool {self._id != nil}
+  /// Clears the value of `id`. Subsequent reads from it will return its default value.
+  package mutating func clearID() {self._id = nil}
+
+  /// Why it is lacking.
+  package var reason: String {
+    get {_reason ?? String()}
+    set {_reason = newValue}
+  }
+  /// Returns true if `reason` has been explicitly set.
+  package var hasReason: Bool {self._reason != nil}
+  /// Clears the value of `reason`. Subsequent reads from it will return its default value.
+  package mutating func clearReason() {self._reason = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _id: String? = nil
+  fileprivate var _reason: String? = nil
 }
 
 /// How a VM's backups have gone.
-package nonisolated struct Covey_V1_BackupStatus: Sendable {
+package nonisolated struct Covey_V1_BackupStatus: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// The ID of the newest complete backup.
   package var lastBackup: String {
-    get {_lastBackup ?? String()}
-    set {_lastBackup = newValue}
+    get {_storage._lastBackup ?? String()}
+    set {_uniqueStorage()._lastBackup = newValue}
   }
   /// Returns true if `lastBackup` has been explicitly set.
-  package var hasLastBackup: Bool {self._lastBackup != nil}
+  package var hasLastBackup: Bool {_storage._lastBackup != nil}
   /// Clears the value of `lastBackup`. Subsequent reads from it will return its default value.
-  package mutating func clearLastBackup() {self._lastBackup = nil}
+  package mutating func clearLastBackup() {_uniqueStorage()._lastBackup = nil}
 
   /// The instant that it shows.
   package var takenAt: SwiftProtobuf.Google_Protobuf_Timestamp {
-    get {_takenAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
-    set {_takenAt = newValue}
+    get {_storage._takenAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_uniqueStorage()._takenAt = newValue}
   }
   /// Returns true if `takenAt` has been explicitly set.
-  package var hasTakenAt: Bool {self._takenAt != nil}
+  package var hasTakenAt: Bool {_storage._takenAt != nil}
   /// Clears the value of `takenAt`. Subsequent reads from it will return its default value.
-  package mutating func clearTakenAt() {self._takenAt = nil}
+  package mutating func clearTakenAt() {_uniqueStorage()._takenAt = nil}
 
   /// The instant that the newest scheduled backup shows.
   package var scheduledAt: SwiftProtobuf.Google_Protobuf_Timestamp {
-    get {_scheduledAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
-    set {_scheduledAt = newValue}
+    get {_storage._scheduledAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_uniqueStorage()._scheduledAt = newValue}
   }
   /// Returns true if `scheduledAt` has been explicitly set.
-  package var hasScheduledAt: Bool {self._scheduledAt != nil}
+  package var hasScheduledAt: Bool {_storage._scheduledAt != nil}
   /// Clears the value of `scheduledAt`. Subsequent reads from it will return its default value.
-  package mutating func clearScheduledAt() {self._scheduledAt = nil}
+  package mutating func clearScheduledAt() {_uniqueStorage()._scheduledAt = nil}
 
   /// Set if the VM was stopped during that backup: the run that had ended.
   package var afterRun: Int64 {
-    get {_afterRun ?? 0}
-    set {_afterRun = newValue}
+    get {_storage._afterRun ?? 0}
+    set {_uniqueStorage()._afterRun = newValue}
   }
   /// Returns true if `afterRun` has been explicitly set.
-  package var hasAfterRun: Bool {self._afterRun != nil}
+  package var hasAfterRun: Bool {_storage._afterRun != nil}
   /// Clears the value of `afterRun`. Subsequent reads from it will return its default value.
-  package mutating func clearAfterRun() {self._afterRun = nil}
+  package mutating func clearAfterRun() {_uniqueStorage()._afterRun = nil}
 
   /// The spec's generation during that backup.
   package var generation: Int64 {
-    get {_generation ?? 0}
-    set {_generation = newValue}
+    get {_storage._generation ?? 0}
+    set {_uniqueStorage()._generation = newValue}
   }
   /// Returns true if `generation` has been explicitly set.
-  package var hasGeneration: Bool {self._generation != nil}
+  package var hasGeneration: Bool {_storage._generation != nil}
   /// Clears the value of `generation`. Subsequent reads from it will return its default value.
-  package mutating func clearGeneration() {self._generation = nil}
+  package mutating func clearGeneration() {_uniqueStorage()._generation = nil}
 
   /// Why the last attempt failed.
   package var lastError: Covey_V1_Error {
-    get {_lastError ?? Covey_V1_Error()}
-    set {_lastError = newValue}
+    get {_storage._lastError ?? Covey_V1_Error()}
+    set {_uniqueStorage()._lastError = newValue}
   }
   /// Returns true if `lastError` has been explicitly set.
-  package var hasLastError: Bool {self._lastError != nil}
+  package var hasLastError: Bool {_storage._lastError != nil}
   /// Clears the value of `lastError`. Subsequent reads from it will return its default value.
-  package mutating func clearLastError() {self._lastError = nil}
+  package mutating func clearLastError() {_uniqueStorage()._lastError = nil}
 
   package var failedAt: SwiftProtobuf.Google_Protobuf_Timestamp {
-    get {_failedAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
-    set {_failedAt = newValue}
+    get {_storage._failedAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_uniqueStorage()._failedAt = newValue}
   }
   /// Returns true if `failedAt` has been explicitly set.
-  package var hasFailedAt: Bool {self._failedAt != nil}
+  package var hasFailedAt: Bool {_storage._failedAt != nil}
   /// Clears the value of `failedAt`. Subsequent reads from it will return its default value.
-  package mutating func clearFailedAt() {self._failedAt = nil}
+  package mutating func clearFailedAt() {_uniqueStorage()._failedAt = nil}
+
+  /// What the newest scheduled backup lacks.
+  package var lacks: [Covey_V1_BackupItem] {
+    get {_storage._lacks}
+    set {_uniqueStorage()._lacks = newValue}
+  }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _lastBackup: String? = nil
-  fileprivate var _takenAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
-  fileprivate var _scheduledAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
-  fileprivate var _afterRun: Int64? = nil
-  fileprivate var _generation: Int64? = nil
-  fileprivate var _lastError: Covey_V1_Error? = nil
-  fileprivate var _failedAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 /// Periodic snapshots of a running VM.
@@ -6140,7 +6285,140 @@ nonisolated extension Covey_V1_MachineOrigin: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Covey_V1_BackupSchedule: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".BackupSchedule"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}store\0\u{1}every\0\u{1}keep\0\u{1}since\0\u{3}retains_before\0\u{3}of_service\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}store\0\u{1}every\0\u{1}keep\0\u{1}since\0\u{3}retains_before\0\u{3}of_service\0\u{3}keep_daily\0\u{3}keep_weekly\0\u{1}directories\0\u{1}drill\0")
+
+  fileprivate class _StorageClass {
+    var _store: String = String()
+    var _every: SwiftProtobuf.Google_Protobuf_Duration? = nil
+    var _keep: Int64 = 0
+    var _since: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+    var _retainsBefore: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+    var _ofService: Bool = false
+    var _keepDaily: Int64? = nil
+    var _keepWeekly: Int64? = nil
+    var _directories: Covey_V1_BackupScope? = nil
+    var _drill: Covey_V1_DrillSchedule? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _store = source._store
+      _every = source._every
+      _keep = source._keep
+      _since = source._since
+      _retainsBefore = source._retainsBefore
+      _ofService = source._ofService
+      _keepDaily = source._keepDaily
+      _keepWeekly = source._keepWeekly
+      _directories = source._directories
+      _drill = source._drill
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._store) }()
+        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._every) }()
+        case 3: try { try decoder.decodeSingularInt64Field(value: &_storage._keep) }()
+        case 4: try { try decoder.decodeSingularMessageField(value: &_storage._since) }()
+        case 5: try { try decoder.decodeSingularMessageField(value: &_storage._retainsBefore) }()
+        case 6: try { try decoder.decodeSingularBoolField(value: &_storage._ofService) }()
+        case 7: try { try decoder.decodeSingularInt64Field(value: &_storage._keepDaily) }()
+        case 8: try { try decoder.decodeSingularInt64Field(value: &_storage._keepWeekly) }()
+        case 9: try { try decoder.decodeSingularMessageField(value: &_storage._directories) }()
+        case 10: try { try decoder.decodeSingularMessageField(value: &_storage._drill) }()
+        default: break
+        }
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._store.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._store, fieldNumber: 1)
+      }
+      try { if let v = _storage._every {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+      } }()
+      if _storage._keep != 0 {
+        try visitor.visitSingularInt64Field(value: _storage._keep, fieldNumber: 3)
+      }
+      try { if let v = _storage._since {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+      } }()
+      try { if let v = _storage._retainsBefore {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+      } }()
+      if _storage._ofService != false {
+        try visitor.visitSingularBoolField(value: _storage._ofService, fieldNumber: 6)
+      }
+      try { if let v = _storage._keepDaily {
+        try visitor.visitSingularInt64Field(value: v, fieldNumber: 7)
+      } }()
+      try { if let v = _storage._keepWeekly {
+        try visitor.visitSingularInt64Field(value: v, fieldNumber: 8)
+      } }()
+      try { if let v = _storage._directories {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
+      } }()
+      try { if let v = _storage._drill {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 10)
+      } }()
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_BackupSchedule, rhs: Covey_V1_BackupSchedule) -> Bool {
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._store != rhs_storage._store {return false}
+        if _storage._every != rhs_storage._every {return false}
+        if _storage._keep != rhs_storage._keep {return false}
+        if _storage._since != rhs_storage._since {return false}
+        if _storage._retainsBefore != rhs_storage._retainsBefore {return false}
+        if _storage._ofService != rhs_storage._ofService {return false}
+        if _storage._keepDaily != rhs_storage._keepDaily {return false}
+        if _storage._keepWeekly != rhs_storage._keepWeekly {return false}
+        if _storage._directories != rhs_storage._directories {return false}
+        if _storage._drill != rhs_storage._drill {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_DrillSchedule: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".DrillSchedule"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}every\0\u{1}check\0\u{1}since\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -6148,12 +6426,9 @@ nonisolated extension Covey_V1_BackupSchedule: SwiftProtobuf.Message, SwiftProto
       // allocates stack space for every case branch when no optimizations are
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.store) }()
-      case 2: try { try decoder.decodeSingularMessageField(value: &self._every) }()
-      case 3: try { try decoder.decodeSingularInt64Field(value: &self.keep) }()
-      case 4: try { try decoder.decodeSingularMessageField(value: &self._since) }()
-      case 5: try { try decoder.decodeSingularMessageField(value: &self._retainsBefore) }()
-      case 6: try { try decoder.decodeSingularBoolField(value: &self.ofService) }()
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._every) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._check) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._since) }()
       default: break
       }
     }
@@ -6164,34 +6439,106 @@ nonisolated extension Covey_V1_BackupSchedule: SwiftProtobuf.Message, SwiftProto
     // allocates stack space for every if/case branch local when no optimizations
     // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
     // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.store.isEmpty {
-      try visitor.visitSingularStringField(value: self.store, fieldNumber: 1)
-    }
     try { if let v = self._every {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try { if let v = self._check {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
     } }()
-    if self.keep != 0 {
-      try visitor.visitSingularInt64Field(value: self.keep, fieldNumber: 3)
-    }
     try { if let v = self._since {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
     } }()
-    try { if let v = self._retainsBefore {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
-    } }()
-    if self.ofService != false {
-      try visitor.visitSingularBoolField(value: self.ofService, fieldNumber: 6)
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_DrillSchedule, rhs: Covey_V1_DrillSchedule) -> Bool {
+    if lhs._every != rhs._every {return false}
+    if lhs._check != rhs._check {return false}
+    if lhs._since != rhs._since {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_DrillCheck: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".DrillCheck"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}member\0\u{1}command\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.member) }()
+      case 2: try { try decoder.decodeRepeatedStringField(value: &self.command) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.member.isEmpty {
+      try visitor.visitSingularStringField(value: self.member, fieldNumber: 1)
+    }
+    if !self.command.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.command, fieldNumber: 2)
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
-  package static func ==(lhs: Covey_V1_BackupSchedule, rhs: Covey_V1_BackupSchedule) -> Bool {
-    if lhs.store != rhs.store {return false}
-    if lhs._every != rhs._every {return false}
-    if lhs.keep != rhs.keep {return false}
-    if lhs._since != rhs._since {return false}
-    if lhs._retainsBefore != rhs._retainsBefore {return false}
-    if lhs.ofService != rhs.ofService {return false}
+  package static func ==(lhs: Covey_V1_DrillCheck, rhs: Covey_V1_DrillCheck) -> Bool {
+    if lhs.member != rhs.member {return false}
+    if lhs.command != rhs.command {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_BackupItem: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".BackupItem"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}kind\0\u{1}name\0\u{1}id\0\u{1}reason\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.kind) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self._id) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self._reason) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.kind.isEmpty {
+      try visitor.visitSingularStringField(value: self.kind, fieldNumber: 1)
+    }
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 2)
+    }
+    try { if let v = self._id {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 3)
+    } }()
+    try { if let v = self._reason {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 4)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_BackupItem, rhs: Covey_V1_BackupItem) -> Bool {
+    if lhs.kind != rhs.kind {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs._id != rhs._id {return false}
+    if lhs._reason != rhs._reason {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -6199,63 +6546,118 @@ nonisolated extension Covey_V1_BackupSchedule: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Covey_V1_BackupStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".BackupStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}last_backup\0\u{3}taken_at\0\u{3}scheduled_at\0\u{3}after_run\0\u{1}generation\0\u{3}last_error\0\u{3}failed_at\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}last_backup\0\u{3}taken_at\0\u{3}scheduled_at\0\u{3}after_run\0\u{1}generation\0\u{3}last_error\0\u{3}failed_at\0\u{1}lacks\0")
+
+  fileprivate class _StorageClass {
+    var _lastBackup: String? = nil
+    var _takenAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+    var _scheduledAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+    var _afterRun: Int64? = nil
+    var _generation: Int64? = nil
+    var _lastError: Covey_V1_Error? = nil
+    var _failedAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+    var _lacks: [Covey_V1_BackupItem] = []
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _lastBackup = source._lastBackup
+      _takenAt = source._takenAt
+      _scheduledAt = source._scheduledAt
+      _afterRun = source._afterRun
+      _generation = source._generation
+      _lastError = source._lastError
+      _failedAt = source._failedAt
+      _lacks = source._lacks
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self._lastBackup) }()
-      case 2: try { try decoder.decodeSingularMessageField(value: &self._takenAt) }()
-      case 3: try { try decoder.decodeSingularMessageField(value: &self._scheduledAt) }()
-      case 4: try { try decoder.decodeSingularInt64Field(value: &self._afterRun) }()
-      case 5: try { try decoder.decodeSingularInt64Field(value: &self._generation) }()
-      case 6: try { try decoder.decodeSingularMessageField(value: &self._lastError) }()
-      case 7: try { try decoder.decodeSingularMessageField(value: &self._failedAt) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._lastBackup) }()
+        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._takenAt) }()
+        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._scheduledAt) }()
+        case 4: try { try decoder.decodeSingularInt64Field(value: &_storage._afterRun) }()
+        case 5: try { try decoder.decodeSingularInt64Field(value: &_storage._generation) }()
+        case 6: try { try decoder.decodeSingularMessageField(value: &_storage._lastError) }()
+        case 7: try { try decoder.decodeSingularMessageField(value: &_storage._failedAt) }()
+        case 8: try { try decoder.decodeRepeatedMessageField(value: &_storage._lacks) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._lastBackup {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 1)
-    } }()
-    try { if let v = self._takenAt {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-    } }()
-    try { if let v = self._scheduledAt {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-    } }()
-    try { if let v = self._afterRun {
-      try visitor.visitSingularInt64Field(value: v, fieldNumber: 4)
-    } }()
-    try { if let v = self._generation {
-      try visitor.visitSingularInt64Field(value: v, fieldNumber: 5)
-    } }()
-    try { if let v = self._lastError {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
-    } }()
-    try { if let v = self._failedAt {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
-    } }()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._lastBackup {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 1)
+      } }()
+      try { if let v = _storage._takenAt {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+      } }()
+      try { if let v = _storage._scheduledAt {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+      } }()
+      try { if let v = _storage._afterRun {
+        try visitor.visitSingularInt64Field(value: v, fieldNumber: 4)
+      } }()
+      try { if let v = _storage._generation {
+        try visitor.visitSingularInt64Field(value: v, fieldNumber: 5)
+      } }()
+      try { if let v = _storage._lastError {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
+      } }()
+      try { if let v = _storage._failedAt {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+      } }()
+      if !_storage._lacks.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._lacks, fieldNumber: 8)
+      }
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_BackupStatus, rhs: Covey_V1_BackupStatus) -> Bool {
-    if lhs._lastBackup != rhs._lastBackup {return false}
-    if lhs._takenAt != rhs._takenAt {return false}
-    if lhs._scheduledAt != rhs._scheduledAt {return false}
-    if lhs._afterRun != rhs._afterRun {return false}
-    if lhs._generation != rhs._generation {return false}
-    if lhs._lastError != rhs._lastError {return false}
-    if lhs._failedAt != rhs._failedAt {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._lastBackup != rhs_storage._lastBackup {return false}
+        if _storage._takenAt != rhs_storage._takenAt {return false}
+        if _storage._scheduledAt != rhs_storage._scheduledAt {return false}
+        if _storage._afterRun != rhs_storage._afterRun {return false}
+        if _storage._generation != rhs_storage._generation {return false}
+        if _storage._lastError != rhs_storage._lastError {return false}
+        if _storage._failedAt != rhs_storage._failedAt {return false}
+        if _storage._lacks != rhs_storage._lacks {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

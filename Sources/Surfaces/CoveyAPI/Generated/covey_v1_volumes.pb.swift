@@ -319,45 +319,47 @@ package nonisolated struct Covey_V1_VolumeReplica: Sendable {
   fileprivate var _takenAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
 }
 
-package nonisolated struct Covey_V1_VolumeBackups: @unchecked Sendable {
+package nonisolated struct Covey_V1_VolumeBackups: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   package var schedule: Covey_V1_BackupSchedule {
-    get {_storage._schedule ?? Covey_V1_BackupSchedule()}
-    set {_uniqueStorage()._schedule = newValue}
+    get {_schedule ?? Covey_V1_BackupSchedule()}
+    set {_schedule = newValue}
   }
   /// Returns true if `schedule` has been explicitly set.
-  package var hasSchedule: Bool {_storage._schedule != nil}
+  package var hasSchedule: Bool {self._schedule != nil}
   /// Clears the value of `schedule`. Subsequent reads from it will return its default value.
-  package mutating func clearSchedule() {_uniqueStorage()._schedule = nil}
+  package mutating func clearSchedule() {self._schedule = nil}
 
   /// That of the last VM that has given it up.
   package var status: Covey_V1_BackupStatus {
-    get {_storage._status ?? Covey_V1_BackupStatus()}
-    set {_uniqueStorage()._status = newValue}
+    get {_status ?? Covey_V1_BackupStatus()}
+    set {_status = newValue}
   }
   /// Returns true if `status` has been explicitly set.
-  package var hasStatus: Bool {_storage._status != nil}
+  package var hasStatus: Bool {self._status != nil}
   /// Clears the value of `status`. Subsequent reads from it will return its default value.
-  package mutating func clearStatus() {_uniqueStorage()._status = nil}
+  package mutating func clearStatus() {self._status = nil}
 
   /// When a VM gave it up with writes that no backup has.
   package var unsavedSince: SwiftProtobuf.Google_Protobuf_Timestamp {
-    get {_storage._unsavedSince ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
-    set {_uniqueStorage()._unsavedSince = newValue}
+    get {_unsavedSince ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_unsavedSince = newValue}
   }
   /// Returns true if `unsavedSince` has been explicitly set.
-  package var hasUnsavedSince: Bool {_storage._unsavedSince != nil}
+  package var hasUnsavedSince: Bool {self._unsavedSince != nil}
   /// Clears the value of `unsavedSince`. Subsequent reads from it will return its default value.
-  package mutating func clearUnsavedSince() {_uniqueStorage()._unsavedSince = nil}
+  package mutating func clearUnsavedSince() {self._unsavedSince = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _storage = _StorageClass.defaultInstance
+  fileprivate var _schedule: Covey_V1_BackupSchedule? = nil
+  fileprivate var _status: Covey_V1_BackupStatus? = nil
+  fileprivate var _unsavedSince: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
 }
 
 package nonisolated struct Covey_V1_ProtectVolumeRequest: Sendable {
@@ -1184,81 +1186,41 @@ nonisolated extension Covey_V1_VolumeBackups: SwiftProtobuf.Message, SwiftProtob
   package static let protoMessageName: String = _protobuf_package + ".VolumeBackups"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}schedule\0\u{1}status\0\u{3}unsaved_since\0")
 
-  fileprivate class _StorageClass {
-    var _schedule: Covey_V1_BackupSchedule? = nil
-    var _status: Covey_V1_BackupStatus? = nil
-    var _unsavedSince: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
-
-      // This property is used as the initial default value for new instances of the type.
-      // The type itself is protecting the reference to its storage via CoW semantics.
-      // This will force a copy to be made of this reference when the first mutation occurs;
-      // hence, it is safe to mark this as `nonisolated(unsafe)`.
-      static nonisolated(unsafe) let defaultInstance = _StorageClass()
-
-    private init() {}
-
-    init(copying source: _StorageClass) {
-      _schedule = source._schedule
-      _status = source._status
-      _unsavedSince = source._unsavedSince
-    }
-  }
-
-  fileprivate mutating func _uniqueStorage() -> _StorageClass {
-    if !isKnownUniquelyReferenced(&_storage) {
-      _storage = _StorageClass(copying: _storage)
-    }
-    return _storage
-  }
-
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    _ = _uniqueStorage()
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      while let fieldNumber = try decoder.nextFieldNumber() {
-        // The use of inline closures is to circumvent an issue where the compiler
-        // allocates stack space for every case branch when no optimizations are
-        // enabled. https://github.com/apple/swift-protobuf/issues/1034
-        switch fieldNumber {
-        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._schedule) }()
-        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._status) }()
-        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._unsavedSince) }()
-        default: break
-        }
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._schedule) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._status) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._unsavedSince) }()
+      default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every if/case branch local when no optimizations
-      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-      // https://github.com/apple/swift-protobuf/issues/1182
-      try { if let v = _storage._schedule {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-      } }()
-      try { if let v = _storage._status {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-      } }()
-      try { if let v = _storage._unsavedSince {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-      } }()
-    }
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._schedule {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try { if let v = self._status {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    try { if let v = self._unsavedSince {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_VolumeBackups, rhs: Covey_V1_VolumeBackups) -> Bool {
-    if lhs._storage !== rhs._storage {
-      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
-        let _storage = _args.0
-        let rhs_storage = _args.1
-        if _storage._schedule != rhs_storage._schedule {return false}
-        if _storage._status != rhs_storage._status {return false}
-        if _storage._unsavedSince != rhs_storage._unsavedSince {return false}
-        return true
-      }
-      if !storagesAreEqual {return false}
-    }
+    if lhs._schedule != rhs._schedule {return false}
+    if lhs._status != rhs._status {return false}
+    if lhs._unsavedSince != rhs._unsavedSince {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -66,7 +66,12 @@ struct BackupCatalog: Sendable {
     }
 
     /// The newest backup of a whole stack, up to an instant. The tenant's own come before those of others.
-    func newest(ofStack name: String, at limit: Timestamp?, in store: String) async throws -> Found {
+    ///
+    /// - Parameter series: If it has a backup, the others do not count.
+    /// - Throws: ``ErrorCode/conflict`` if two stacks with the name have made backups side by side.
+    func newest(ofStack name: String, at limit: Timestamp?, in store: String, preferring series: BackupSeries? = nil)
+        async throws -> Found
+    {
         let (all, errors) = try await list(in: store)
         var wholes = all.filter { $0.stored.backup.isOfWholeStack && $0.stored.backup.stack?.name == name }
         let owners = Set(wholes.map(\.stored.backup.tenant))
@@ -86,11 +91,35 @@ struct BackupCatalog: Sendable {
         }
         // A list shows whole seconds.
         let end = limit?.advanced(by: .milliseconds(999))
-        guard let found = wholes.last(where: { $0.stored.backup.takenAt <= end ?? $0.stored.backup.takenAt }) else {
+        wholes.removeAll { $0.stored.backup.takenAt > end ?? $0.stored.backup.takenAt }
+        if let own = wholes.last(where: { $0.stored.backup.stack?.series == series }) { return own }
+        let heads: [Backup] = wholes.map(\.stored.backup).heads
+        guard heads.count <= 1 else {
+            let choices: [String] = heads.map { head in
+                "\(head.id) of \(head.takenAt) ("
+                    + (head.stack?.lineage.map { "by a stack that was restored from \($0.parent)" } ?? "by the original")
+                    + ")"
+            }
+            throw CoveyError(
+                .conflict,
+                "stack \(name) has \(heads.count) series, whose newest backups are \(choices.joined(separator: " and "))",
+                remedy: "choose one by its ID: covey backup restore ID", retryable: false)
+        }
+        guard let found = wholes.last(where: { $0.stored.backup.id == heads.first?.id }) else {
             throw CoveyError(
                 .notFound, "the oldest backup of stack \(name) is from \(oldest.stored.backup.takenAt)", remedy: choose)
         }
         return found
+    }
+
+    /// Runs `body` again if retention has deleted the backup that it chose.
+    static func repeatingIfDeleted<T>(_ body: () async throws -> T) async throws -> T {
+        for _ in 1..<3 {
+            do { return try await body() } catch let error as CoveyError
+                where error.code == .notFound && error.retryable && error.resource?.kind == "backup"
+            {}
+        }
+        return try await body()
     }
 
     /// A stack's backup and its parts, also the incomplete ones.

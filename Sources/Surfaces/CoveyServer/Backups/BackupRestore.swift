@@ -35,19 +35,33 @@ struct BackupRestore: Sendable {
 
     /// Creates the VM, stopped, and registers the removal of all that it creates.
     func create(_ plan: inout RestorePlan, undo: UndoList) async throws -> VirtualMachine {
-        try await context.withSpool("vmlinux") { [plan] kernel in
-            try await source.withDisks(
-                of: stored, BackupSelection(manifest.contents), kernel: plan.newKernel == nil ? nil : kernel
-            ) { disks in
-                if let name = plan.newKernel { try await addKernel(name, from: kernel, undo) }
-                // The image's build removes the whole spool.
-                try await addVolumes(plan, from: disks, undo)
-                try await addImage(plan, from: disks, undo)
+        var selection: BackupSelection = BackupSelection(manifest.contents)
+        selection.add(plan.directories.writes)
+        var draft: RestoredMachine = plan.machine
+        defer { plan.machine = draft }
+        return try await context.withSpool("directories") { [plan, selection] directories in
+            try await context.withSpool("vmlinux") { kernel in
+                try await source.withDisks(
+                    of: stored, selection, kernel: plan.newKernel == nil ? nil : kernel, directories: directories
+                ) { disks in
+                    if let name = plan.newKernel { try await addKernel(name, from: kernel, undo) }
+                    // The image's build removes the whole spool.
+                    try await addVolumes(plan, from: disks, undo)
+                    try await addImage(plan, from: disks, undo)
+                }
             }
+            source.progress(OperationStage(name: "create", state: .running))
+            try await addNetworks(plan, undo)
+            let machine: VirtualMachine = try await addMachine(&draft, undo)
+            // They come last, since they have no undo.
+            for write in plan.directories.writes { _ = try await plan.directories.carryOut(write, from: directories) }
+            guard plan.schedule != nil || !machine.spec.shares.isEmpty else { return machine }
+            _ = try await repositories.machines.updateSpec(machine.metadata.id) { spec in
+                plan.directories.authorize(&spec)
+                spec.backups = plan.schedule ?? spec.backups
+            }
+            return try await repositories.machines.get(machine.metadata.id)
         }
-        source.progress(OperationStage(name: "create", state: .running))
-        try await addNetworks(plan, undo)
-        return try await addMachine(&plan.machine, undo)
     }
 
     private func addKernel(_ name: String, from spool: SpoolToken, _ undo: UndoList) async throws {
@@ -133,5 +147,11 @@ extension ServiceContext {
         }
         return try Operation(
             try await VirtualMachineService(context: self).start(request: request, context: call).operation)
+    }
+}
+
+extension BackupSelection {
+    mutating func add(_ writes: [RestoredDirectories.Write]) {
+        for source in writes.compactMap(\.source) { directories[source.index] = source.directory.size }
     }
 }

@@ -7,7 +7,6 @@ package import GRPCCore
 internal import SwiftProtobuf
 
 extension BackupService {
-    private static let defaultReadyLimit = Duration.seconds(300)
     private static let progressInterval = Duration.milliseconds(100)
 
     package func restore(
@@ -19,13 +18,17 @@ extension BackupService {
         try await streaming(to: response) { progress in
             let found = try await catalog.find(request.name, in: request.store)
             let restore = try await BackupRestore(found, catalog, call: call, progress: progress)
-            var plan = try await restore.plan(as: request.vm.isEmpty ? nil : request.vm, starts: !request.noStart)
+            var plan = try await restore.plan(
+                as: request.vm.isEmpty ? nil : request.vm, try RestoreOptions(request.options), starts: !request.noStart
+            )
+            try await plan.directories.requireAcceptance {
+                try await response.write(Covey_V1_RestoreBackupResponse(proposing: $0))
+            }
             let machine = try await UndoList.undoingOnFailure { try await restore.create(&plan, undo: $0) }
             var result = Covey_V1_RestoreBackupResponse()
             result.backup = Covey_V1_Backup(restore.backup)
             result.virtualMachine = Covey_V1_VirtualMachine(machine)
-            // Without its directories, a database would start on an empty one.
-            if !restore.manifest.machine.spec.shares.isEmpty {
+            if plan.machine.lacksDirectory {
                 plan.machine.note("it is left stopped, since it lacks a shared directory")
             } else if !request.noStart {
                 do { result.operation = Covey_V1_Operation(try await context.start(machine, call: call)) } catch let
@@ -35,7 +38,7 @@ extension BackupService {
                     throw error.with(context: "vm \(machine.metadata.name) is restored, but did not start")
                 }
             }
-            result.notes = plan.machine.notes
+            result.notes = plan.directories.notes + plan.machine.notes
             return result
         }
     }
@@ -65,43 +68,6 @@ extension BackupService {
         }
     }
 
-    package func verify(
-        request: Covey_V1_VerifyBackupRequest, response: RPCWriter<Covey_V1_RestoreBackupResponse>,
-        context call: ServerContext
-    ) async throws {
-        let limit =
-            request.hasTimeout
-            ? .milliseconds(try request.timeout.milliseconds("timeout", days: 1)) : Self.defaultReadyLimit
-        let catalog = try await BackupCatalog(context, tenant: request.tenant, node: request.node)
-        try await streaming(to: response) { progress in
-            let found = try await catalog.find(request.name, in: request.store)
-            if found.stored.backup.isOfWholeStack {
-                try await StackArchive(found, catalog, progress: progress).verify()
-                return .with { $0.backup = Covey_V1_Backup(found.stored.backup) }
-            }
-            let restore = try await BackupRestore(found, catalog, call: call, progress: progress)
-            var plan = try await restore.planTrial(lasting: limit * 2 + .seconds(60))
-            try await UndoList.undoingOnFailure { undo in
-                let machine = try await restore.create(&plan, undo: undo)
-                progress(OperationStage(name: "boot", state: .running))
-                do {
-                    try await withDeadline(limit, "waiting until the VM is ready") {
-                        try await context.finish(context.start(machine, call: call), within: limit * 2)
-                        _ = try await context.wait(for: machine) { $0.isHealthy }
-                    }
-                } catch let error as CoveyError {
-                    throw CoveyError(
-                        .failure, "backup \(restore.backup.id) is readable, but its VM did not become ready",
-                        remedy: "it had no network; examine it: covey backup restore \(restore.backup.id) --as NAME",
-                        cause: error)
-                }
-                progress(OperationStage(name: "clean up", state: .running))
-                if let failure = await Task(operation: { await undo.run() }).value.first { throw failure }
-            }
-            return .with { $0.backup = Covey_V1_Backup(restore.backup) }
-        }
-    }
-
     /// Writes the newest stage of `body` a few times a second, and then its result.
     func streaming(
         to response: RPCWriter<Covey_V1_RestoreBackupResponse>,
@@ -126,5 +92,24 @@ extension VirtualMachine {
     /// Whether its health check passes, if it has one.
     var isHealthy: Bool {
         spec.health == nil || status.conditions.contains { $0.type == .healthy && $0.state == .yes }
+    }
+}
+
+extension Covey_V1_RestoreBackupResponse {
+    init(proposing proposals: [DirectoryProposal]) {
+        self.init()
+        directories = proposals.map { Covey_V1_DirectoryProposal($0) }
+    }
+}
+
+extension RestoredDirectories {
+    /// Errors: ``ErrorCode/invalid`` if the caller has yet to accept a directory, after `propose` has got those.
+    func requireAcceptance(_ propose: ([DirectoryProposal]) async throws -> Void) async throws {
+        guard !proposals.isEmpty else { return }
+        try await propose(proposals)
+        throw CoveyError(
+            .invalid, "the backup names directories of the host: \(proposals.map(\.target).abridged)",
+            remedy: "accept them with --yes, or give each a place with --dir OLD=NEW",
+            resource: ResourceReference("directory", proposals[0].path))
     }
 }

@@ -16,7 +16,10 @@ extension BackupService {
                 .conflict, "vm \(machine.metadata.name) follows the schedule of service \(service.name)",
                 remedy: "change that: covey backup schedule \(service.name)")
         }
-        let schedule = try await schedule(request, after: machine.spec.backups, in: machine.metadata.tenant)
+        let tenant: Tenant = try Tenant(machine.metadata.tenant)
+        let schedule = try await schedule(request, after: machine.spec.backups, in: tenant) {
+            try await context.scopeNames(of: [machine.spec], in: tenant)
+        }
         try await set(schedule, of: machine.metadata.id, requestID: context.requestID(request.requestID))
         return Covey_V1_VirtualMachine(try await context.repositories.machines.get(machine.metadata.id))
     }
@@ -30,14 +33,14 @@ extension BackupService {
         let found = try await repositories.services.get(tenant, request.name)
         try context.checkUse(of: found.spec.current.machine, "service \(found.metadata.name)", in: tenant)
         try await repositories.nodes.require(.volumeProtection)
-        var schedule = try await schedule(request, after: found.spec.backups, in: found.metadata.tenant)
+        var schedule = try await schedule(request, after: found.spec.backups, in: tenant) {
+            try await context.scopeNames(of: [found.spec.current.machine], in: tenant)
+        }
         schedule?.ofService = true
         let service = try await repositories.services.change(
             found.metadata, "schedule the backups of", requestID: context.requestID(request.requestID)
         ) { service in
-            let since = service.spec.backups?.since
             service.spec.backups = schedule
-            if let since { service.spec.backups?.since = since }
         }
         if schedule == nil { try await removeSchedules(of: service, in: tenant) }
         return Covey_V1_ReplicatedService(service)
@@ -61,25 +64,43 @@ extension BackupService {
     }
 
     /// Nil removes the schedule.
-    func schedule(_ request: Covey_V1_ScheduleBackupsRequest, after old: BackupSchedule?, in tenant: String)
-        async throws -> BackupSchedule?
-    {
-        guard request.hasEvery else { return nil }
-        return try BackupSchedule(
-            store: try await store(request.store, or: old, in: tenant),
-            every: .milliseconds(try request.every.milliseconds("every")), keep: try Int(wire: request.keep, "keep"),
-            since: context.repositories.now())
+    func schedule(
+        _ request: Covey_V1_ScheduleBackupsRequest, after old: BackupSchedule?, in tenant: Tenant,
+        ofStack: Bool = false,
+        names: () async throws -> ScopeNames
+    ) async throws -> BackupSchedule? {
+        var change: BackupScheduleChange = try BackupScheduleChange(request)
+        guard !change.removes else { return nil }
+        guard ofStack || change.verifyEvery == nil else {
+            throw CoveyError(
+                .invalid, "only a stack has drills", remedy: "schedule its stack or its service with --stack")
+        }
+        guard change.check == nil || change.verifyEvery != nil else {
+            throw CoveyError(.invalid, "a drill's command needs its interval", remedy: "add --verify-every")
+        }
+        let known: ScopeNames = try await names()
+        change.scope = try known.resolve(change.scope)
+        let store: BackupStore = try await context.repositories.backupStores.single(
+            self.store(change.store, or: old, in: "\(tenant)"), in: tenant)
+        let schedule: BackupSchedule = try change.applied(
+            to: old, in: store.metadata.name, at: context.repositories.now())
+        if !schedule.scope.needsNames { try known.requireNames(in: schedule.scope, for: store.spec.location) }
+        // A node of an earlier release would expire what these keep.
+        if schedule.keepDaily != nil || schedule.keepWeekly != nil || schedule.drill != nil {
+            try await context.repositories.nodes.require(.completeBackups)
+        }
+        return schedule
     }
 
     private func set(_ schedule: BackupSchedule?, of id: MachineID, requestID: String) async throws {
-        let asked = schedule.map { "\($0.store) \($0.everyMilliseconds) \($0.keep)" } ?? "none"
+        let asked: String =
+            schedule.map {
+                "\($0.store) \($0.everyMilliseconds) \($0.keep) \($0.keepDaily ?? 0) \($0.keepWeekly ?? 0) \($0.scope.include) \($0.scope.exclude)"
+            } ?? "none"
         let before = try await context.repositories.machines.change(
             id, requestID: requestID, parameters: "backups \(asked)"
         ) { machine in
-            // Setting a schedule again must not hide that its backups are overdue.
-            let since = machine.spec.backups?.since
             machine.spec.backups = schedule
-            if let since { machine.spec.backups?.since = since }
         }.before
         try await context.repositories.backupRequests.record(for: id) {
             $0?.follow(schedule, after: before.spec.backups)

@@ -93,10 +93,12 @@ package struct BackupService: Covey_V1_Backups.SimpleServiceProtocol, APIService
         -> Covey_V1_Operation
     {
         let machine = try await context.machine(request.tenant, request.name)
-        let backup = BackupRequest(
+        let names: ScopeNames = try await context.scopeNames(of: [machine.spec], in: Tenant(machine.metadata.tenant))
+        var backup = BackupRequest(
             machine: machine.metadata.id,
             store: try await store(request.store, or: machine.spec.backups, in: machine.metadata.tenant),
             scheduled: false)
+        if request.hasScope { backup.scope = try names.resolve(BackupScope(request.scope)) }
         return Covey_V1_Operation(
             try await context.repositories.backupRequests.create(
                 backup, requestID: context.requestID(request.requestID)))
@@ -110,7 +112,9 @@ package struct BackupService: Covey_V1_Backups.SimpleServiceProtocol, APIService
         let (found, errors) = try await catalog.list(in: request.store)
         let wholes = Set(found.map(\.stored.backup).filter(\.isOfWholeStack).map(\.id))
         return .with { response in
-            response.items = found.map(\.stored.backup).filter { backup in
+            let stores: [[Backup]] = Array(Dictionary(grouping: found.map(\.stored.backup), by: \.store).values)
+            response.items = stores.flatMap(\.markingHeld).sorted { ($0.takenAt, $0.id) < ($1.takenAt, $1.id) }.filter {
+                backup in
                 if !request.stack.isEmpty { return backup.isOfWholeStack && backup.stack?.name == request.stack }
                 guard let part = backup.stack else { return request.vm.isEmpty || backup.matches(request.vm) }
                 return request.vm.isEmpty

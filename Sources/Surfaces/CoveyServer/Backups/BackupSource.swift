@@ -18,11 +18,14 @@ struct BackupSource: Sendable {
     ///
     /// - Parameter stage: What the progress is shown as.
     func withDisks<T: Sendable>(
-        of stored: StoredBackup, _ selection: BackupSelection, kernel: SpoolToken? = nil, stage: String = "download",
+        of stored: StoredBackup, _ selection: BackupSelection, kernel: SpoolToken? = nil,
+        directories: SpoolToken? = nil, stage: String = "download",
         _ body: (SpoolToken) async throws -> T
     ) async throws -> T {
         try await context.withSpool("root.img") { disks in
-            try await catalog.gateway.download(stored, selection, from: access, disks: disks, kernel: kernel) {
+            try await catalog.gateway.download(
+                stored, selection, from: access, disks: disks, kernel: kernel, directories: directories
+            ) {
                 [progress, total = stored.backup.size.bytes] in
                 progress(
                     OperationStage(name: stage, state: .running, done: min($0, total), total: total, unit: "bytes"))
@@ -64,6 +67,16 @@ struct BackupSource: Sendable {
         return try await repositories.kernels.visible(to: tenant).first {
             $0.status.state == .ready && $0.status.digest == digest && $0.isObtainable(on: host)
         }
+    }
+
+    /// The secrets among `names` that have hosts, here or as the backup knows them.
+    func proxied(_ names: [String], known: [SecretNeed] = []) async throws -> Set<String> {
+        var proxied: Set<String> = Set(known.filter { !$0.hosts.isEmpty }.map(\.name))
+        for name in Set(names) {
+            let secret: Secret? = try await ifFound { try await repositories.secrets.get(tenant, name) }
+            if secret?.spec.hosts.isEmpty == false { proxied.insert(name) }
+        }
+        return proxied
     }
 
     /// Takes back a volume of a restore that has failed.

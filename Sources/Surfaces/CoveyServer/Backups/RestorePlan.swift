@@ -4,6 +4,9 @@ internal import CoveyRepositories
 /// What a ``BackupRestore`` will create. None of its names is taken.
 struct RestorePlan: Sendable {
     var machine: RestoredMachine
+    let directories: RestoredDirectories
+    /// That of a copy that keeps its original's.
+    var schedule: BackupSchedule?
     /// The name that the backup's kernel gets; nil if the tenant has the same one.
     var newKernel: String?
     /// In the backup's order.
@@ -18,7 +21,7 @@ extension BackupRestore {
     /// - Parameters:
     ///   - name: Nil is the name that it had.
     ///   - starts: False lets it do without its secrets.
-    func plan(as name: String?, starts: Bool) async throws -> RestorePlan {
+    func plan(as name: String?, _ given: RestoreOptions, starts: Bool) async throws -> RestorePlan {
         let name = name ?? manifest.machine.metadata.name
         try Names.check(name, kind: "vm")
         guard try await !context.repositories.machines.list(tenant).items.contains(where: { $0.metadata.name == name })
@@ -29,7 +32,20 @@ extension BackupRestore {
                 resource: ResourceReference("vm", name))
         }
         let isInCluster = try await context.repositories.nodes.isCluster()
-        var plan = RestorePlan(machine: RestoredMachine(manifest, name: name, isInCluster: isInCluster))
+        let isCopy: Bool = name != manifest.machine.metadata.name
+        try given.check(isCopy: isCopy)
+        var options: RestoreOptions = given
+        let names: ScopeNames = ScopeNames(shares: manifest.machine.spec.shares, volumes: [], lacking: backup.lacks)
+        try names.resolve(&options)
+        try options.requireAcceptance(ofLacking: backup.lacks, in: backup.id)
+        let request: RestoredDirectories.Request = RestoredDirectories.Request(
+            options: options, copy: isCopy ? name : nil, starts: starts, isLenient: manifest.scope == nil)
+        var plan: RestorePlan = try await draft(named: name, request, isInCluster: isInCluster)
+        if options.keeps.contains(.backups) {
+            plan.schedule = try await RestoredSchedules(source, isCopy: true, options, plan.directories)
+                .backups(manifest.machine.spec.backups)
+            plan.schedule?.ofService = false
+        }
         var taken = Set(try await context.repositories.volumes.list(tenant).items.map(\.metadata.name))
         // A service would take such a volume before the VM has it.
         let services = try await context.repositories.services.list(tenant).items
@@ -53,15 +69,17 @@ extension BackupRestore {
             }
             plan.volumes.append(volume)
         }
-        try await planNetworks(&plan)
+        if isCopy { try await planOwnNetworks(&plan, name: name, options) } else { try await planNetworks(&plan) }
         try await complete(&plan, name: name, starts: starts)
         return plan
     }
 
     /// The same for a VM that is only booted, and that the daemon deletes with its volumes after `limit` at the latest.
-    func planTrial(lasting limit: Duration) async throws -> RestorePlan {
-        let name = "verify-\(uniqueSuffix())"
-        var plan = RestorePlan(machine: RestoredMachine(manifest, name: name, isInCluster: false))
+    func planTrial(at site: DrillSite, _ options: RestoreOptions, lasting limit: Duration) async throws -> RestorePlan {
+        let name: String = site.name
+        let request: RestoredDirectories.Request = RestoredDirectories.Request(
+            options: options, copy: name, isLenient: true, drill: site)
+        var plan: RestorePlan = try await draft(named: name, request, isInCluster: false)
         plan.machine.isolate(for: limit)
         for (index, var volume) in manifest.contents.volumes.enumerated() {
             volume.name = "\(name)-\(index)"
@@ -70,6 +88,52 @@ extension BackupRestore {
         }
         try await complete(&plan, name: name, starts: true)
         return plan
+    }
+
+    /// The plan of the VM and its directories.
+    private func draft(named name: String, _ request: RestoredDirectories.Request, isInCluster: Bool) async throws
+        -> RestorePlan
+    {
+        let sources: [RestoredDirectories.Source] = manifest.contents.directories.enumerated().map {
+            RestoredDirectories.Source(directory: $1, part: backup.id, index: $0)
+        }
+        let directories: RestoredDirectories = try await RestoredDirectories(
+            of: [RestoredDirectories.Member(machine: manifest.machine)], from: sources, request,
+            gateway: source.catalog.gateway)
+        if let error = CoveyError(listing: directories.problems) { throw error }
+        var terms: RestoreTerms = RestoreTerms()
+        terms.options = request.options
+        terms.places = directories.places
+        terms.proxied = try await source.proxied(manifest.machine.spec.secretNames)
+        return RestorePlan(
+            machine: RestoredMachine(manifest, name: name, isInCluster: isInCluster, terms: terms),
+            directories: directories)
+    }
+
+    /// A copy is on networks of its own. It takes over those that an earlier copy with its name has left.
+    private func planOwnNetworks(_ plan: inout RestorePlan, name: String, _ options: RestoreOptions) async throws {
+        let existing: [Network] = try await context.repositories.networks.list(tenant).items
+        let labels: [String: String] = [RestoredLabel.copy: name]
+        plan.machine.request.networks = []
+        for old in manifest.networks {
+            let egress: EgressPolicy = options.egress(copying: old.spec.egress)
+            var own: String = "\(name.prefix(30))-\(old.metadata.name.prefix(20))"
+            let present: Network? = existing.first { $0.metadata.name == own }
+            let isLeft: Bool =
+                present?.metadata.labels == labels && present?.spec.egress == egress && present?.spec.isolated == true
+                && present?.spec.reachesHost == false
+            if present != nil && !isLeft || plan.networks.contains(where: { $0.name == own }) {
+                own += "-\(uniqueSuffix())"
+            }
+            plan.machine.request.networks?.append(NetworkAttachment(network: own))
+            plan.machine.note("it is on a network of its own, \(own); remove that after the VM")
+            guard !isLeft else { continue }
+            plan.networks.append(
+                NetworkRequest(
+                    name: own, labels: labels, block6: old.spec.block6 == nil ? .none : .auto, mtu: old.spec.mtu,
+                    egress: egress))
+        }
+        if let note = options.noteOnEgress, !manifest.networks.isEmpty { plan.machine.note(note) }
     }
 
     /// A network is created again with its egress policy, but without access to the host or to other networks.

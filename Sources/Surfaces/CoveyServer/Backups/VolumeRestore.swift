@@ -28,6 +28,9 @@ struct VolumeRestore: Sendable {
         stored = found.stored
         manifest = try await catalog.machineManifest(of: found)
         for (index, volume) in manifest.contents.volumes.enumerated() { names[index] = volume.name }
+        notes = manifest.contents.directories.map {
+            "directory \($0.path) is left out: only a VM's or a stack's restore has it"
+        }
         guard !names.isEmpty else {
             throw CoveyError(
                 .invalid, "backup \(stored.backup.id) has no volume",

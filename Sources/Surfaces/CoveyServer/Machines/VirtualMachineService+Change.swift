@@ -106,7 +106,8 @@ extension VirtualMachineService {
         if !request.withoutVolumes { try MachineClone.requireNoWritableVolume(of: source) }
         // Whether the source stands still is checked where the copy is made; a repeat comes when it may run again.
         let made = try await context.repositories.machines.create(
-            try Tenant(named: request.tenant), name: request.newName, labels: source.metadata.copiedLabels,
+            try Tenant(named: request.tenant), name: request.newName,
+            labels: source.metadata.copiedLabels.hiddenFromDiscovery,
             spec: clone.spec,
             node: source.boundNode(), requestID: context.requestID(request.requestID),
             kind: .cloneMachine)

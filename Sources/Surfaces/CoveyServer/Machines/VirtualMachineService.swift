@@ -53,7 +53,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         let tenant = try Tenant(named: request.tenant)
         let request = try await RunPreparation(context: context, tenant: tenant, call: call).prepare(request)
         let requestID = context.requestID(request.requestID)
-        let wish = try MachineRequest(request)
+        let wish: MachineRequest = try await context.joiningItsStack(MachineRequest(request), in: tenant)
         try Caller.acting.check(wish, in: tenant)
         var routing = try await MachineRouting(context, wish)
         var spec = try await MachineResolution(context, dryRun: request.dryRun)

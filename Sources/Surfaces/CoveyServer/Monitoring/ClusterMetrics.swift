@@ -76,14 +76,15 @@ struct ClusterMetrics {
     }
 
     private func backups(_ machines: [VirtualMachine]) -> [MetricFamily] {
-        var failed = MetricFamily("covey_backup_failed", .gauge, "Whether the VM's last backup failed.")
+        var failed = MetricFamily(
+            "covey_backup_failed", .gauge, "Whether the VM's last backup failed or is incomplete.")
         var overdue = MetricFamily(
             "covey_backup_overdue", .gauge, "Whether the VM's schedule has made no backup for two intervals.")
         var taken = MetricFamily(
             "covey_backup_last_success_timestamp_seconds", .gauge, "The instant that the VM's newest backup shows.")
         for machine in machines where machine.spec.backups != nil || machine.status.backup != nil {
             let labels: KeyValuePairs = ["tenant": machine.metadata.tenant, "vm": machine.metadata.name]
-            failed.add(machine.status.backup?.lastError == nil ? 0 : 1, labels)
+            failed.add(machine.status.backup?.problem == nil ? 0 : 1, labels)
             overdue.add(machine.isBackupOverdue(at: repositories.now()) ? 1 : 0, labels)
             if let instant = machine.status.backup?.takenAt { taken.add(instant.milliseconds / 1000, labels) }
         }
@@ -91,15 +92,23 @@ struct ClusterMetrics {
     }
 
     private func stacks() async throws -> [MetricFamily] {
-        var failed = MetricFamily("covey_stack_backup_failed", .gauge, "Whether the stack's last backup failed.")
-        var overdue = MetricFamily(
-            "covey_stack_backup_overdue", .gauge, "Whether the stack's schedule has made no backup for two intervals.")
-        for (members, record) in try await context.stacksWithBackups() {
-            let labels: KeyValuePairs = ["tenant": record.metadata.tenant, "stack": members.name]
-            failed.add(record.status.backup.lastError == nil ? 0 : 1, labels)
-            overdue.add(record.isBackupOverdue(at: repositories.now(), members: members) ? 1 : 0, labels)
+        let stacks: [(members: StackMembers, record: StackRecord)] = try await context.recordedStacks()
+        let gauges: [(name: String, kind: StackTrouble.Kind, help: String)] = [
+            ("incomplete", .incomplete, "Whether the stack lacks a member or a volume."),
+            ("backup_failed", .backupFailed, "Whether the stack's last backup failed or is incomplete."),
+            ("backup_overdue", .backupOverdue, "Whether the stack's schedule has made no backup for two intervals."),
+            ("drill_failed", .drillFailed, "Whether the stack's last drill failed."),
+            ("drill_overdue", .drillOverdue, "Whether no drill of the stack has passed for two intervals."),
+        ]
+        return gauges.map { name, kind, help in
+            var family: MetricFamily = MetricFamily("covey_stack_\(name)", .gauge, help)
+            for (members, record) in stacks {
+                let isTrue: Bool = record.troubles(among: members, at: repositories.now()).contains { $0.kind == kind }
+                guard isTrue || record.hasBackups else { continue }
+                family.add(isTrue ? 1 : 0, ["tenant": record.metadata.tenant, "stack": members.name])
+            }
+            return family
         }
-        return [failed, overdue]
     }
 
     private func volumes(_ machines: [VirtualMachine]) async throws -> [MetricFamily] {

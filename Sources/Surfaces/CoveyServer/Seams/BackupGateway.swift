@@ -10,10 +10,11 @@ package protocol BackupGateway: Sendable {
     /// - Parameters:
     ///   - disks: Gets the root disk or the image as its ``SpoolPart/image``, and keeps the volumes for ``addVolume(_:in:_:format:)``.
     ///   - kernel: Gets the kernel and its modules; nil skips them.
+    ///   - directories: Gets the archives of the selected directories.
     ///   - progress: Gets the bytes that were read.
     func download(
         _ stored: StoredBackup, _ selection: BackupSelection, from access: BackupAccess, disks: SpoolToken,
-        kernel: SpoolToken?, progress: @escaping @Sendable (Int64) -> Void
+        kernel: SpoolToken?, directories: SpoolToken?, progress: @escaping @Sendable (Int64) -> Void
     ) async throws
 
     /// Creates a downloaded volume, by its position in the backup. Errors: ``ErrorCode/conflict`` if its name is taken.
@@ -21,4 +22,15 @@ package protocol BackupGateway: Sendable {
 
     /// Gives a VM of this node that has never run the downloaded root disk of `original`.
     func installRootDisk(in disks: SpoolToken, of machine: MachineID, original: MachineID) async throws
+
+    /// These two are as in ``HostDirectories``.
+    func examineDirectory(_ place: SharedFolder) async throws -> DirectoryState
+    func unpackDirectory(_ index: Int, in spool: SpoolToken, at place: SharedFolder, isFile: Bool, replaces: Bool)
+        async throws -> String?
+
+    /// Has a directory for each copy that tests a backup, named like that.
+    var drillFolder: String { get }
+    /// Makes an empty directory below ``drillFolder``.
+    func makeDrillDirectory(_ path: String) async throws
+    func removeDrillDirectories(where isOver: @escaping @Sendable (_ name: String) -> Bool) async throws
 }

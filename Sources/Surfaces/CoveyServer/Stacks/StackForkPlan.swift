@@ -47,7 +47,7 @@ struct StackForkPlan: Sendable {
         var request = NetworkRequest(
             name: names.name(network.metadata.name), labels: names.labels(ofPart: network.metadata.labels),
             block6: spec.block6 == nil ? .none : .auto, mtu: spec.mtu,
-            egress: options.egress ?? (options.keeps.contains(.egress) ? spec.egress : .closed))
+            egress: options.egress(copying: spec.egress))
         request.formerBlocks = spec.formerBlocks + [spec.block, spec.block6].compactMap(\.self)
         return request
     }
@@ -86,9 +86,7 @@ struct StackForkPlan: Sendable {
         let joined = Set(machines.flatMap { $0.spec.kernelSharing?.targets ?? [] })
         func isEarly(_ member: ForkedMember) -> Bool { member.starts || joined.contains(member.original.metadata.id) }
         members = members.filter(isEarly) + members.filter { !isEarly($0) }
-        if options.egress == nil, !options.keeps.contains(.egress), !original.networks.isEmpty {
-            notes.append("the copy has no outbound traffic; --egress or --keep egress grants it")
-        }
+        if let note = options.noteOnEgress, !original.networks.isEmpty { notes.append(note) }
         let hasBackups = record?.spec.backups != nil || original.specs.contains { $0.backups != nil }
         if hasBackups, !options.keeps.contains(.backups) {
             notes.append("the copy is not backed up; --keep backups grants it")

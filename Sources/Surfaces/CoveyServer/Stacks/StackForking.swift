@@ -15,6 +15,7 @@ struct StackForking: Sendable {
     func run() async throws -> StackForkReport {
         var fork = StackFork(of: plan.original.name, requestID: requestID)
         fork.boundary = plan.boundary
+        fork.keepsLabels = plan.options.keeps.contains(.labels)
         fork.machines = Set(plan.members.map(\.name))
         let copy = try await repositories.stacks.beginFork(fork, as: plan.options.name, in: plan.tenant)
         do {
@@ -140,10 +141,14 @@ struct StackForking: Sendable {
             spec.fork?.expiresAt = plan.options.ttl.map { now.advanced(by: $0) }
             for member in plan.members { spec.declaration.workloads[member.name] = member.after }
             spec.declaration.applied = plan.record?.spec.declaration.applied?.renamed(
-                plan.names, isFork: true, keepsClusterPorts: plan.options.keeps.contains(.clusterPorts))
+                plan.names, keepsClusterPorts: plan.options.keeps.contains(.clusterPorts))
             guard plan.options.keeps.contains(.backups) else { return }
             spec.backups = plan.record?.spec.backups
             spec.backups?.since = now
+            spec.backups?.drill = nil
+            spec.backups?.directories = plan.record?.spec.backups?.directories?.renamed {
+                plan.options.replacement(for: $0) ?? $0
+            }
         }
     }
 

@@ -39,7 +39,7 @@ extension StackService {
         }
         // A caller that leaves must not leave suspended members running.
         try await Caller.evenIfLeft { [self, belongings] in
-            try await resume(belongings, purging: request.purge ? removed : [])
+            try await context.resume(belongings, toEnd: .requested, purging: request.purge ? removed : [])
             try await stacks.requestRemoval(
                 of: name, in: tenant, with: belongings, because: .requested, disposal: Disposal(purge: request.purge))
         }
@@ -47,19 +47,6 @@ extension StackService {
         var notes = Self.strangers(among: members, belongings, withVolumes: request.volumes)
         notes += try await outcomes(of: belongings.volumes, removedWith: name, in: tenant)
         return .with { $0.notes = notes }
-    }
-
-    /// Has the suspended members run again whose disks stay, unless a protection will refuse the removal.
-    private func resume(_ belongings: StackBelongings, purging purged: Set<VolumeID>) async throws {
-        let isProtected: Bool =
-            belongings.machines.contains(where: \.spec.isProtected)
-            || belongings.volumes.contains(where: \.spec.protected)
-        guard !isProtected else { return }
-        try await withThrowingDiscardingTaskGroup { [context] group in
-            for machine in belongings.machines where !purged.isSuperset(of: machine.spec.volumeIDs) {
-                group.addTask { _ = try await ifFound { try await context.resume(machine, toEnd: .requested) } }
-            }
-        }
     }
 
     /// A note for each member that stays because the stack has not created it.
@@ -107,6 +94,20 @@ extension StackService {
 }
 
 extension ServiceContext {
+    /// Has the suspended members run again whose disks stay, unless a protection will refuse the removal.
+    func resume(_ belongings: StackBelongings, toEnd reason: DeletionReason, purging purged: Set<VolumeID>) async throws
+    {
+        let isProtected: Bool =
+            belongings.machines.contains(where: \.spec.isProtected)
+            || belongings.volumes.contains(where: \.spec.protected)
+        guard !isProtected else { return }
+        try await withThrowingDiscardingTaskGroup { group in
+            for machine in belongings.machines where !purged.isSuperset(of: machine.spec.volumeIDs) {
+                group.addTask { _ = try await ifFound { try await self.resume(machine, toEnd: reason) } }
+            }
+        }
+    }
+
     /// Errors: ``ErrorCode/deadline`` and ``ErrorCode/exhausted``, after which the removal continues.
     func waitForRemoval(ofStack name: String, in tenant: Tenant, within limit: Duration = .seconds(600)) async throws {
         let stacks = repositories.stacks

@@ -81,6 +81,15 @@ extension ServiceContext {
         return try await repositories.stacks.record(tenant, name)
     }
 
+    /// A request with the labels that it gets in its stack.
+    func joiningItsStack(_ request: MachineRequest, in tenant: Tenant) async throws -> MachineRequest {
+        guard request.labels[DiscoveryLabel.container] != nil else { return request }
+        var joined: MachineRequest = request
+        joined.labels =
+            try await stackRecord(of: request.labels, in: tenant)?.labels(for: request.labels) ?? request.labels
+        return joined
+    }
+
     /// The records of the stacks that a VM or a service is in before and after a change of its labels.
     ///
     /// - Throws: As ``StackRecord/checkJoin()``.
@@ -108,29 +117,33 @@ extension ServiceContext {
         return members
     }
 
-    /// The stacks of all tenants that have a schedule or have had a backup.
-    func stacksWithBackups() async throws -> [(members: StackMembers, record: StackRecord)] {
-        func hasBackups(_ record: StackRecord) -> Bool { record.spec.backups != nil || record.status.operation != nil }
+    /// The stacks of all tenants that have a record.
+    func recordedStacks() async throws -> [(members: StackMembers, record: StackRecord)] {
         var found: [(members: StackMembers, record: StackRecord)] = []
-        for tenant in Set(try await repositories.stacks.list().items.filter(hasBackups).map(\.metadata.tenant)).sorted()
-        {
-            for case (let members, let record?) in try await repositories.stacks.survey(Tenant(tenant))
-            where hasBackups(record) {
+        for tenant in Set(try await repositories.stacks.list().items.map(\.metadata.tenant)).sorted() {
+            for case (let members, let record?) in try await repositories.stacks.survey(Tenant(tenant)) {
                 found.append((members, record))
             }
         }
         return found
     }
 
-    /// A warning for each stack whose backups need attention, if the caller may read it.
+    /// A warning for each stack whose data needs attention, if the caller may read it.
     func unprotectedStacks() async throws -> [String] {
-        try await stacksWithBackups().compactMap { members, record in
+        try await recordedStacks().compactMap { members, record in
             let tenant = try Tenant(record.metadata.tenant)
-            guard Caller.acting.may(Permission(.vm, .read), in: tenant) else { return nil }
+            guard Caller.acting.may(Permission(.vm, .read), in: tenant),
+                record.hasBackups || !record.troubles(among: members, at: repositories.now()).isEmpty
+            else { return nil }
             let name = tenant == .standard ? members.name : "\(tenant)/\(members.name)"
             return StackSummary(members, record, tenant: "\(tenant)", at: repositories.now()).warning.map {
                 "stack \(name): \($0)"
             }
         }
     }
+}
+
+extension StackRecord {
+    /// Whether it has a schedule, or has had a backup.
+    var hasBackups: Bool { spec.backups != nil || status.operation != nil }
 }

@@ -38,7 +38,8 @@ private struct BackupCreateCommand: ClientVerb {
         commandName: "create", abstract: "Back up a VM or a stack, and print the backup's ID.",
         discussion: """
             A running VM is flushed, and keeps running. All disks are from one instant. Each VM of a service gets a \
-            backup of its own. With --stack, all VMs are paused for a moment, so that their disks are from one instant too.
+            backup of its own. With --stack, all VMs are paused for a moment, so that their disks are from one instant too. \
+            Writable host directories are included. A backup that lacks something is kept, and the command fails.
 
             Example: covey backup create db
             Example: covey backup create --stack shop
@@ -47,6 +48,7 @@ private struct BackupCreateCommand: ClientVerb {
     @OptionGroup var global: GlobalOptions
     @OptionGroup var store: BackupStoreOption
 
+    @OptionGroup var scope: BackupScopeOptions
     @OptionGroup var stack: BackupStackOption
 
     @Argument(help: "The VM or service.")
@@ -56,8 +58,8 @@ private struct BackupCreateCommand: ClientVerb {
 
     func perform(with client: CoveyClient) async throws -> Int32 {
         guard let vm else {
-            let operation = try await client.backups.create(ofStack: stack.name ?? "", in: store.name)
-            try await client.warnOfOmissions(inStack: operation.spec.target.name)
+            let operation = try await client.backups.create(
+                ofStack: stack.name ?? "", in: store.name, scope: scope.value)
             try await finish(operation, in: store.name, with: client)
             return 0
         }
@@ -75,8 +77,7 @@ private struct BackupCreateCommand: ClientVerb {
     }
 
     private func backUp(_ machine: String, with client: CoveyClient) async throws {
-        let operation = try await client.backups.create(of: machine, in: store.name)
-        if let id = operation.spec.backup?.machine { warnOfOmissions(try await client.machines.get("\(id)")) }
+        let operation = try await client.backups.create(of: machine, in: store.name, scope: scope.value)
         try await finish(operation, in: operation.spec.backup?.store ?? "", with: client)
     }
 
@@ -88,69 +89,14 @@ private struct BackupCreateCommand: ClientVerb {
     }
 }
 
-/// `covey backup schedule`.
-private struct BackupScheduleCommand: ClientVerb {
-    static let configuration = CommandConfiguration(
-        commandName: "schedule", abstract: "Schedule periodic backups of a VM, of each VM of a service, or of a stack.",
-        discussion: """
-            The first backup begins immediately, and a stopped VM is backed up once. Only scheduled backups count toward \
-            --keep and are deleted by it. The next VM that writes to the same volumes continues the schedule.
-
-            Example: covey backup schedule db --every 1h --keep 48
-            Example: covey backup schedule --stack shop --every 1h --keep 48
-            """)
-
-    @OptionGroup var global: GlobalOptions
-    @OptionGroup var store: BackupStoreOption
-
-    @Option(help: "Interval between backups, such as 1h.")
-    var every: DurationArgument?
-
-    @Option(help: "Number of scheduled backups to keep, 1 to 1000.")
-    var keep: Int?
-
-    @Flag(help: "Remove the schedule and keep existing backups.")
-    var off = false
-
-    @OptionGroup var stack: BackupStackOption
-
-    @Argument(help: "The VM or service.")
-    var vm: String?
-
-    func validate() throws {
-        try stack.validate(or: vm)
-        // A default count would delete backups when only the interval was to change.
-        guard off ? every == nil && keep == nil : every != nil && keep != nil else {
-            throw ValidationError("specify either --every and --keep, or --off")
-        }
-    }
-
-    func perform(with client: CoveyClient) async throws {
-        guard let vm else {
-            let summary = try await client.backups.schedule(
-                stack: stack.name ?? "", in: store.name, every: every?.duration, keep: keep ?? 0)
-            if !off { try await client.warnOfOmissions(inStack: summary.name) }
-            return try global.printed.mutated(summary, name: summary.name)
-        }
-        if try await client.service(insteadOfMachine: vm) != nil {
-            let service = try await client.backups.schedule(
-                service: vm, in: store.name, every: every?.duration, keep: keep ?? 0)
-            if !off { warnOfOmissions(service.template) }
-            return try global.printed.mutated(service, name: service.metadata.name)
-        }
-        let machine = try await client.backups.schedule(vm, in: store.name, every: every?.duration, keep: keep ?? 0)
-        if !off { warnOfOmissions(machine) }
-        try global.printed.mutated(machine, name: machine.metadata.name)
-    }
-}
-
 /// `covey backup ls`.
 private struct BackupListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
-        commandName: "ls", abstract: "List complete backups, the oldest first.",
+        commandName: "ls", abstract: "List backups, the oldest first.",
         discussion: """
             SIZE is the data without holes, before compression and deduplication. A stack's backup is listed as \
-            stack/NAME. The backup of each of its VMs is listed only under the name of that VM or service.
+            stack/NAME. The backup of each of its VMs is listed only under the name of that VM or service. NOTE says what a backup \
+            lacks, and what it is the last to hold, for which no schedule deletes it.
 
             Example: covey backup ls db
             """, aliases: ["list"])
@@ -167,7 +113,7 @@ private struct BackupListCommand: ClientVerb {
 
     func perform(with client: CoveyClient) async throws -> Int32 {
         let (backups, errors) = try await client.backups.list(of: vm ?? "", stack: stack.name ?? "", in: store.name)
-        let columns: [Column<Backup>] = [
+        var columns: [Column<Backup>] = [
             Column("ID") { $0.id.description },
             Column("VM") { $0.isOfWholeStack ? "stack/\($0.stack?.name ?? "")" : $0.vm },
             Column("TAKEN") { $0.takenAt.inSeconds },
@@ -175,6 +121,19 @@ private struct BackupListCommand: ClientVerb {
             Column("STORE") { $0.store },
             Column("KIND") { $0.stack?.role == .machine ? "stack" : $0.scheduled ? "scheduled" : "manual" },
         ]
+        let hasSeries: Bool = Dictionary(grouping: backups.filter(\.isOfWholeStack), by: \.stack?.name).values.contains
+        {
+            Set($0.map(\.stack?.series)).count > 1
+        }
+        if hasSeries { columns.append(Column("SERIES") { $0.stack?.series.tail(8) ?? "-" }) }
+        if backups.contains(where: { !$0.lacks.isEmpty || !$0.heldFor.isEmpty }) {
+            columns.append(
+                Column("NOTE") { backup in
+                    let notes: [String] = [("incomplete: lacks", backup.lacks), ("held: last with", backup.heldFor)]
+                        .filter { !$0.1.isEmpty }.map { "\($0.0) \($0.1.map(\.description).joined(separator: ", "))" }
+                    return notes.isEmpty ? "-" : notes.joined(separator: "; ")
+                })
+        }
         try global.printed.list(backups, columns) { $0.id.description }
         for error in errors { Standard.error(ErrorText.lines(error)) }
         return errors.first?.code.exitCode ?? 0
@@ -221,31 +180,12 @@ private struct BackupRemoveCommand: ClientVerb {
 }
 
 extension CoveyClient {
-    /// A caller who may not read the members gets no warning.
-    fileprivate func warnOfOmissions(inStack name: String) async throws {
-        do {
-            guard let stack = try await stacks.list().first(where: { $0.name == name }) else { return }
-            let members =
-                try await machines.list().filter { stack.machines.contains($0.metadata.name) }
-                + services.list().filter { stack.services.contains($0.metadata.name) }.map(\.template)
-            for member in members {
-                for part in member.spec.omittedFromBackups {
-                    Standard.error("warning: a backup does not have \(part) of \(member.metadata.name)\n")
-                }
-            }
-        } catch let error as CoveyError where error.code == .denied {}
-    }
-
     /// The service with a name, unless a VM has it. For a caller who may not read them, the daemon decides.
-    fileprivate func service(insteadOfMachine name: String) async throws -> ReplicatedService? {
+    func service(insteadOfMachine name: String) async throws -> ReplicatedService? {
         do {
             guard let service = try await ifFound({ try await services.get(name) }) else { return nil }
             let machine = try await ifFound { try await machines.get(name) }
             return machine?.metadata.name == name ? nil : service
         } catch let error as CoveyError where [.denied, .unsupported, .invalid].contains(error.code) { return nil }
     }
-}
-
-private func warnOfOmissions(_ machine: VirtualMachine) {
-    for part in machine.spec.omittedFromBackups { Standard.error("warning: a backup does not have \(part)\n") }
 }

@@ -8,12 +8,13 @@ struct BackupRestoreCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "restore", abstract: "Create a VM, a stack or volumes from a backup.",
         discussion: """
-            It needs no image or kernel on this host, and starts what it creates. A VM's restore overwrites nothing: a \
-            volume whose name is taken gets another. A stack's restore first lists all that is missing, deletes nothing, \
-            and continues if you repeat it after a failure.
+            It needs no image or kernel on this host, and starts what it creates. It first lists all that is missing, and \
+            asks before it uses a directory of the host. Without --replace it overwrites and deletes nothing. A stack's \
+            restore continues if you repeat it after a failure. Under another name, the result is confined like a fork.
 
-            Example: covey backup restore 5f0c9a1e --as db
             Example: covey backup restore --stack shop
+            Example: covey backup restore --stack shop --as trial --dir ./pgdata=./pgdata-trial
+            Example: covey backup restore --stack shop --replace --at 3h
             Example: covey backup restore 5f0c9a1e --service db
             """)
 
@@ -22,8 +23,11 @@ struct BackupRestoreCommand: ClientVerb {
     @OptionGroup var stack: BackupStackOption
 
     @Option(
-        name: .customLong("as"), help: "The name of the new VM, or of a second stack. Default: the name that it had.")
+        name: .customLong("as"), help: "The name of a copy of the VM or stack. Default: the name that it had.")
     var name: String?
+
+    @OptionGroup var grants: CopyGrantOptions
+    @OptionGroup var directories: RestoreDirectoryOptions
 
     @Option(help: "The node that gets the data. Default: the one that is called.")
     var node: String?
@@ -43,13 +47,13 @@ struct BackupRestoreCommand: ClientVerb {
     @Flag(help: "Restore only the volumes of a VM's backup.")
     var volumesOnly = false
 
-    @Flag(help: "With --volumes-only: replace volumes of the same names, which go to the trash.")
+    @Flag(help: "Replace the stack, or with --volumes-only the volumes of the same names. They go to the trash.")
     var replace = false
 
     @Option(help: "Restore only the volumes, into a replica of this service. Its present ones go to the trash.")
     var service: String?
 
-    @Flag(help: "With --replace or --service: replace volumes also if the trash cannot keep them.")
+    @Flag(help: "With --replace or --service: replace data also if the trash cannot keep it.")
     var discard = false
 
     @Option(help: "With --service: the replica's number. Default: that of the VM in the backup, or else 1.")
@@ -64,7 +68,11 @@ struct BackupRestoreCommand: ClientVerb {
         try stack.validate(or: id, "a backup's ID")
         let rules: [(isBroken: Bool, message: String)] = [
             (at != nil && stack.name == nil, "--at needs --stack"),
-            (replace && !volumesOnly, "--replace needs --volumes-only"),
+            (replace && service != nil && !volumesOnly, "--service replaces volumes without --replace"),
+            (
+                isOfVolumes && directories.value(grants) != RestoreOptions(),
+                "--keep, --egress, --dir, --yes and --exclude do not apply to volumes"
+            ),
             (discard && !replace && service == nil, "--discard needs --replace or --service"),
             (slot != nil && service == nil, "--slot needs --service"),
             (slot ?? 1 < 1, "--slot counts from 1"),
@@ -83,18 +91,25 @@ struct BackupRestoreCommand: ClientVerb {
     func perform(with client: CoveyClient) async throws {
         let progress = Progress(quiet: global.quiet)
         defer { progress.clear() }
-        guard let id, !keepExisting, !dryRun else { return try await restoreStack(client, progress) }
-        if isOfVolumes { return try await restoreVolumes(id, client, progress) }
-        do { try await restoreMachine(id, client, progress) } catch let error as CoveyError
-            where error.code == .invalid && error.resource?.kind == "stack"
-        {
-            try await restoreStack(client, progress)
+        if let id, isOfVolumes { return try await restoreVolumes(id, client, progress) }
+        let backups: BackupClient = client.backups
+        try await directories.asking(backups, grants, progress) { options in
+            guard let id, !keepExisting, !dryRun, !replace else {
+                return try await restoreStack(backups, options, progress)
+            }
+            do { try await restoreMachine(id, client, backups, options, progress) } catch let error as CoveyError
+                where error.code == .invalid && error.resource?.kind == "stack"
+            {
+                try await restoreStack(backups, options, progress)
+            }
         }
     }
 
-    private func restoreMachine(_ id: String, _ client: CoveyClient, _ progress: Progress) async throws {
-        let restored = try await client.backups.restore(
-            id, in: store.name, as: name ?? "", on: node ?? "", starts: !noStart
+    private func restoreMachine(
+        _ id: String, _ client: CoveyClient, _ backups: BackupClient, _ options: RestoreOptions, _ progress: Progress
+    ) async throws {
+        let restored = try await backups.restore(
+            id, in: store.name, as: name ?? "", on: node ?? "", starts: !noStart, options
         ) {
             progress.show($0)
         }
@@ -108,7 +123,7 @@ struct BackupRestoreCommand: ClientVerb {
         try global.printed.mutated(machine, name: machine.metadata.name)
     }
 
-    private func restoreStack(_ client: CoveyClient, _ progress: Progress) async throws {
+    private func restoreStack(_ backups: BackupClient, _ wanted: RestoreOptions, _ progress: Progress) async throws {
         var options = StackRestoreOptions()
         options.stack = stack.name ?? ""
         options.backup = id ?? ""
@@ -119,7 +134,10 @@ struct BackupRestoreCommand: ClientVerb {
         options.starts = !noStart
         options.keepsExisting = keepExisting
         options.dryRun = dryRun
-        let restored = try await client.backups.restoreStack(options, notes: Self.show) { progress.show($0) }
+        options.replaces = replace
+        options.discards = discard
+        options.restore = wanted
+        let restored = try await backups.restoreStack(options, notes: Self.show) { progress.show($0) }
         progress.clear()
         try global.printed.mutated(restored, name: restored.name)
     }

@@ -25,11 +25,7 @@ struct StackForkCommand: ClientVerb {
     @Option(help: "Suspend the copy after it has been idle this long, such as 10m. A connection wakes it.")
     var idle: TimeOrNone?
 
-    @Option(help: "The copy's outbound traffic: open, closed (default) or rules, as for a network.")
-    var egress: EgressPolicy?
-
-    @Option(help: ArgumentHelp("Give the copy what the original has of this. Repeatable.", valueName: "what"))
-    var keep: [StackForkOptions.Grant] = []
+    @OptionGroup var grants: CopyGrantOptions
 
     @Option(
         name: .customLong("dir"),
@@ -47,10 +43,10 @@ struct StackForkCommand: ClientVerb {
         var options = StackForkOptions(name: copy)
         options.ttl = ttl?.duration
         options.idle = idle?.duration
-        options.egress = egress
-        options.keeps = Set(keep)
+        options.egress = grants.egress
+        options.keeps = Set(grants.keep)
         options.dryRun = dryRun
-        for pair in directories { options.directories[Self.absolute(pair.key)] = Self.absolute(pair.value) }
+        for pair in directories { options.directories[pair.key.absolutePath] = pair.value.absolutePath }
         let report = try await client.stacks.fork(name, options)
         if global.quiet || [.json, .yaml].contains(global.printed.format) {
             return try global.printed.mutated(report, name: report.name)
@@ -70,15 +66,22 @@ struct StackForkCommand: ClientVerb {
         }
         try global.printed.list(report.members, columns) { $0.name }
     }
+}
 
-    private static func absolute(_ path: String) -> String {
-        let full = path.hasPrefix("/") ? path : "\(FileManager.default.currentDirectoryPath)/\(path)"
-        var parts: [Substring] = []
-        for part in full.split(separator: "/") where part != "." {
-            if part == ".." { _ = parts.popLast() } else { parts.append(part) }
-        }
-        return "/" + parts.joined(separator: "/")
-    }
+/// What the copy of a stack gets of its original.
+struct CopyGrantOptions: ParsableArguments {
+    @Option(help: "The copy's outbound traffic: open, closed (default) or rules, as for a network.")
+    var egress: EgressPolicy?
+
+    @Option(help: ArgumentHelp("Give the copy what the original has of this. Repeatable.", valueName: "what"))
+    var keep: [StackForkOptions.Grant] = []
 }
 
 extension StackForkOptions.Grant: ExpressibleByArgument {}
+
+extension String {
+    /// A path from the working directory on, without `.` and `..`.
+    var absolutePath: String {
+        (hasPrefix("/") ? self : "\(FileManager.default.currentDirectoryPath)/\(self)").plainPath
+    }
+}

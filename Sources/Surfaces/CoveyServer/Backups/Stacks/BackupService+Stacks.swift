@@ -13,10 +13,12 @@ extension BackupService {
     {
         let tenant = try Tenant(named: request.tenant)
         let members = try await context.stack(request.name, in: tenant)
-        let schedule = try await stacks.record(tenant, members.name)?.spec.backups
+        let record: StackRecord? = try await stacks.record(tenant, members.name)
+        let schedule = record?.spec.backups
+        let names: ScopeNames = try await context.scopeNames(of: members, record, in: tenant)
         let operation = try await stacks.requestBackup(
             of: members, in: tenant, store: try await store(request.store, or: schedule, in: "\(tenant)"),
-            scheduled: false,
+            scheduled: false, scope: request.hasScope ? try names.resolve(BackupScope(request.scope)) : nil,
             from: context.settings.node, requestID: context.requestID(request.requestID))
         return Covey_V1_Operation(operation)
     }
@@ -25,17 +27,21 @@ extension BackupService {
         -> Covey_V1_Stack
     {
         let tenant = try Tenant(named: request.tenant)
-        let old = try await stacks.record(tenant, request.name)?.spec
+        let known: StackRecord? = try await stacks.record(tenant, request.name)
+        let old = known?.spec
         // The record of a stack that was taken down can still be changed.
         let members = try await context.stack(
             request.name, in: tenant, mayBeEmpty: old?.backups != nil || old?.restore != nil)
-        let schedule = try await schedule(request, after: old?.backups, in: "\(tenant)")
+        let schedule = try await schedule(request, after: old?.backups, in: tenant, ofStack: true) {
+            try await context.scopeNames(of: members, known, in: tenant)
+        }
+        if request.hasVerifyEvery, let drill = schedule?.drill { try checkDrill(drill, of: members, in: tenant) }
         let record = try await stacks.change(tenant, members.name) { record in
             let before = record.spec.backups
             record.spec.backups = schedule
-            // Setting a schedule again must not hide that its backups are overdue.
-            if let since = before?.since { record.spec.backups?.since = since }
-            record.spec.backups?.retainsBefore = before?.retainsBefore
+            // After a failure, a drill is due at once. Without drills, nothing would end the failure.
+            if schedule?.drill == nil, before?.drill != nil || request.hasVerifyEvery { record.status.drill = nil }
+            if request.hasVerifyEvery, record.status.drill?.lastError != nil { record.status.drill?.endedAt = nil }
             record.spec.restore = nil
             record.status.backup.follow(schedule, after: before)
         }
@@ -49,40 +55,99 @@ extension BackupService {
         let tenant = try Tenant(named: request.tenant)
         try await context.repositories.nodes.require(.stackBackups)
         let catalog = try await BackupCatalog(context, tenant: request.tenant, node: request.node)
-        let found = try await chooseBackup(request, in: catalog)
-        let name = request.newName.isEmpty ? found.stored.backup.stack?.name ?? "" : request.newName
-        if request.node.isEmpty, let begun = try await stacks.record(tenant, name)?.spec.restore,
-            begun.backup == found.stored.backup.id, try await context.repositories.nodes.present().contains(begun.node)
-        {
-            // The rest belongs on the node that has the first volumes.
-            _ = try await context.gateway.backups(on: begun.node)
-        }
-        try await context.stackRestores.run("\(tenant)/\(name)") {
-            try await streaming(to: response) { progress in
-                let archive = try await StackArchive(found, catalog, progress: progress)
-                var plan = try await StackRestorePlan(
-                    archive, as: request.newName.isEmpty ? nil : request.newName, keepsExisting: request.keepExisting)
-                try await plan.check(starts: !request.noStart)
-                let schedules = try await RestoredSchedules(for: plan)
-                let stack = plan.names.stack
-                var result = Covey_V1_RestoreBackupResponse()
-                result.notes =
-                    ["stack \(stack) gets the data of \(archive.backup.takenAt)"] + plan.notes
-                    + schedules.notes(on: archive.manifest)
-                if !request.dryRun {
-                    try await response.write(result)
-                    try await StackRestore(plan: plan, schedules: schedules, call: call).create()
-                    if !request.noStart { try await StackStart(plan: plan, call: call).run() }
+        try await BackupCatalog.repeatingIfDeleted {
+            let found = try await chooseBackup(request, in: catalog)
+            let name = request.newName.isEmpty ? found.stored.backup.stack?.name ?? "" : request.newName
+            if request.node.isEmpty, let begun = try await stacks.record(tenant, name)?.spec.restore,
+                begun.backup == found.stored.backup.id,
+                try await context.repositories.nodes.present().contains(begun.node)
+            {
+                // The rest belongs on the node that has the first volumes.
+                _ = try await context.gateway.backups(on: begun.node)
+            }
+            try await context.stackRestores.run("\(tenant)/\(name)") {
+                try await streaming(to: response) { progress in
+                    let archive: StackArchive = try await StackArchive(found, catalog, progress: progress)
+                    return try await restore(archive, request, response, call)
                 }
-                result.backup = Covey_V1_Backup(archive.backup)
-                let summary = StackSummary(
-                    try await stacks.members(tenant, stack), try await stacks.record(tenant, stack),
-                    tenant: "\(tenant)",
-                    at: context.repositories.now())
-                result.stack = Covey_V1_Stack(summary)
-                return result
             }
         }
+    }
+
+    private func restore(
+        _ newest: StackArchive, _ request: Covey_V1_RestoreStackRequest,
+        _ response: RPCWriter<Covey_V1_RestoreBackupResponse>, _ call: ServerContext
+    ) async throws -> Covey_V1_RestoreBackupResponse {
+        let tenant: Tenant = newest.source.tenant
+        var wish: StackRestorePlan.Wish = StackRestorePlan.Wish(
+            name: request.newName.isEmpty ? nil : request.newName, options: try RestoreOptions(request.options),
+            keepsExisting: request.keepExisting, starts: !request.noStart, replaces: request.replace)
+        let names: StackNames = StackNames(newest.manifest, as: wish.name)
+        let stack: String = names.stack
+        try Names.check(stack, kind: "stack")
+        try wish.options.check(isCopy: names.isCopy)
+        let begun: StackRestoreProgress? = try await stacks.record(tenant, stack)?.spec.restore
+        let isResumed: Bool = begun?.backup == newest.backup.id
+        var archive: StackArchive = newest
+        try await archive.complete(except: wish.options.exclude, from: isResumed ? begun?.earlier : nil)
+        let manifest: StackManifest = archive.manifest
+        let specs: [MachineSpec] =
+            manifest.machines.map(\.resource.spec) + manifest.services.map(\.spec.current.machine)
+        try ScopeNames(
+            shares: specs.flatMap(\.shares), volumes: manifest.volumes.map(\.resource), lacking: newest.lacks
+        )
+        .resolve(&wish.options)
+        try wish.options.requireAcceptance(ofLacking: archive.lacks, in: archive.backup.id)
+        var replacement: StackReplacement?
+        if request.replace, !isResumed {
+            replacement = try await StackReplacement(of: StackNames(manifest, as: wish.name), by: archive)
+            try await replacement?.check(discards: request.discard)
+        }
+        wish.replacement = replacement
+        var plan: StackRestorePlan = try await StackRestorePlan(archive, wish)
+        try await plan.check()
+        var result = Covey_V1_RestoreBackupResponse()
+        let head: [String] = ["stack \(stack) gets the data of \(archive.backup.takenAt)"] + archive.notes
+        let gone: [String] = replacement?.removed.map(\.description).sorted() ?? []
+        result.notes =
+            head + (gone.isEmpty ? [] : ["\(gone.abridged) go to the trash"]) + plan.notes
+            + (try await RestoredSchedules(for: plan)).notes(on: manifest)
+        if !request.dryRun {
+            try await plan.directories.requireAcceptance { try await response.write(.init(proposing: $0)) }
+            try await response.write(result)
+            if let replacement, !replacement.isEmpty {
+                // The stack keeps running until all of its replacement is known to be readable.
+                try await archive.verify()
+                archive.source.progress(OperationStage(name: "stopping stack \(stack)", state: .running))
+                try await replacement.carryOut(discards: request.discard)
+                wish.replacement = nil
+                plan = try await StackRestorePlan(archive, wish)
+                try await plan.check()
+                try await response.write(.with { $0.notes = plan.notes.filter { !result.notes.contains($0) } })
+            }
+            let notes: [String] = try await StackRestore(
+                plan: plan, schedules: RestoredSchedules(for: plan), call: call, replaced: replacement?.spec
+            ).create()
+            try await response.write(.with { $0.notes = notes })
+            if !request.noStart { try await StackStart(plan: plan, call: call).run() }
+        }
+        result.backup = Covey_V1_Backup(archive.backup)
+        let summary = StackSummary(
+            try await stacks.members(tenant, stack), try await stacks.record(tenant, stack), tenant: "\(tenant)",
+            at: context.repositories.now())
+        result.stack = Covey_V1_Stack(summary)
+        return result
+    }
+
+    /// A schedule of drills needs what one drill does.
+    private func checkDrill(_ drill: DrillSchedule, of members: StackMembers, in tenant: Tenant) throws {
+        let kinds: [Permission.Kind] = [.vm, .image, .volume, .network] + (members.services.isEmpty ? [] : [.service])
+        for permission in [Permission(.backup, .use)] + kinds.map({ Permission($0, .create) }) {
+            try Caller.acting.require(permission, in: tenant, for: "--verify-every")
+        }
+        guard let check = drill.check else { return }
+        try context.check(check, in: tenant)
+        _ = try check.place(among: members.machines + members.services.map(\.template))
     }
 
     private func chooseBackup(_ request: Covey_V1_RestoreStackRequest, in catalog: BackupCatalog) async throws

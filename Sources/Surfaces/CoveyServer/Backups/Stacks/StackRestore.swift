@@ -3,6 +3,7 @@ internal import CoveyModel
 internal import CoveyNetwork
 internal import CoveyRepositories
 internal import CoveyStorage
+internal import CoveySystem
 internal import GRPCCore
 
 /// Creates a stack from its backup, with the caller's permissions and quota. It deletes nothing, and skips what an
@@ -11,6 +12,15 @@ struct StackRestore: Sendable {
     let plan: StackRestorePlan
     let schedules: RestoredSchedules
     let call: ServerContext
+    /// The record of the stack that was removed for it.
+    var replaced: StackSpec?
+
+    /// What has yet to be downloaded, and what has been said of the rest.
+    private struct Pending {
+        var volumes: [StackRestorePlan.Disk]
+        var directories: [RestoredDirectories.Write]
+        var notes: [String] = []
+    }
 
     private var source: BackupSource { plan.archive.source }
     private var context: ServiceContext { plan.context }
@@ -18,40 +28,75 @@ struct StackRestore: Sendable {
     private var repositories: Repositories { context.repositories }
     private var node: NodeID { context.settings.node }
 
-    /// Creates everything. VMs are stopped, and services have no replicas.
-    func create() async throws {
+    /// Creates everything. VMs are stopped, and services have no replicas. Returns notes.
+    func create() async throws -> [String] {
         try await begin()
         for network in plan.networks { try await addNetwork(network) }
         // A VM's volumes are downloaded with its root disk, unless the part of another VM that shares them comes first.
-        var waiting = plan.volumes
+        var waiting: Pending = Pending(volumes: plan.volumes, directories: plan.directories.writes)
         for workload in plan.workloads {
             let names = workload.request.volumes.filter { $0.volumeID != nil }.map(\.volume)
-            let parts = waiting.filter { names.contains($0.volume.name) && $0.part != workload.part }.map(\.part)
+            let parts = waiting.volumes.filter { names.contains($0.volume.name) && $0.part != workload.part }.map(
+                \.part)
             for part in Set(parts).sorted() { try await addVolumes(of: part, &waiting) { _ in } }
             if workload.service == nil { try await addMachine(workload, &waiting) }
         }
-        for part in Set(waiting.map(\.part)).sorted() { try await addVolumes(of: part, &waiting) { _ in } }
+        for part in Set(waiting.volumes.map(\.part)).sorted() { try await addVolumes(of: part, &waiting) { _ in } }
+        while let write = waiting.directories.first {
+            if let part = write.source?.part {
+                try await addVolumes(of: part, &waiting) { _ in }
+            } else {
+                _ = try await plan.directories.carryOut(waiting.directories.removeFirst(), from: nil)
+            }
+        }
         for workload in plan.workloads where !plan.created.contains(workload.reference) {
             if let service = workload.service { try await addService(workload, like: service) }
         }
+        return waiting.notes
     }
 
     private func begin() async throws {
         let backup = plan.archive.backup
-        let continuesSeries = !plan.names.isCopy && backup.tenant == "\(tenant)"
         let schedule = try schedules.backups(plan.archive.manifest.backups)
+        let fork: StackFork? = plan.names.isCopy ? try await confinement() : nil
+        let hasRecord: Bool = try await repositories.stacks.record(tenant, plan.names.stack) != nil
         try await repositories.stacks.change(tenant, plan.names.stack) { record in
+            try record.requireSettled()
             if record.spec.restore?.backup != backup.id {
-                record.spec.series =
-                    (continuesSeries ? backup.stack?.series : nil) ?? context.ids.next(StackRecord.self)
-                record.spec.backups = plan.names.isCopy ? nil : record.spec.backups ?? schedule
+                let old: StackSpec? = hasRecord ? record.spec : replaced
+                record.spec.series = context.ids.next(StackRecord.self)
+                record.spec.lineage = BackupLineage(restoring: backup, over: old, at: repositories.now())
+                record.spec.backups = old?.backups ?? schedule
+                record.spec.backups?.directories =
+                    (old?.backups).map { $0.directories?.renamed(plan.directories.place) } ?? schedule?.directories
+                record.spec.fork = fork ?? old?.fork
                 record.status.backup = BackupStatus()
+                record.status.drill = nil
                 if plan.progress.kept.isEmpty {
-                    record.spec.declaration = plan.names.declaration(plan.archive.manifest.declaration)
+                    record.spec.declaration = plan.names.declaration(
+                        plan.archive.manifest.declaration,
+                        keepsClusterPorts: plan.wish.options.keeps.contains(.clusterPorts))
                 }
             }
             record.spec.restore = plan.progress
         }
+    }
+
+    /// What keeps the VMs that join the copy later from its original.
+    private func confinement() async throws -> StackFork {
+        let manifest: StackManifest = plan.archive.manifest
+        var fork: StackFork = StackFork(of: manifest.name, requestID: "restore-\(plan.archive.backup.id)")
+        fork.boundary =
+            try await repositories.stacks.record(tenant, manifest.name)?.spec.fork?.boundary ?? StackBoundary()
+        fork.boundary.add(try await repositories.stacks.members(tenant, manifest.name))
+        fork.boundary.directories.formUnion(plan.workloads.flatMap(\.original.spec.directoryItems).map(\.name))
+        fork.keepsLabels = plan.wish.options.keeps.contains(.labels)
+        guard let site = plan.wish.drill else { return fork }
+        // The original may have a directory that Covey's own are in.
+        fork.boundary.directories = fork.boundary.directories.filter { site.folder.subpath(below: $0) == nil }
+        fork.isDrill = true
+        fork.expiresAt = repositories.now().advanced(by: StackDrill.lease)
+        return fork
     }
 
     private func addNetwork(_ network: NetworkRequest) async throws {
@@ -71,28 +116,47 @@ struct StackRestore: Sendable {
         }
     }
 
-    /// Downloads a part, creates those of its volumes that are waiting, and lets `body` take its root disk.
+    /// Downloads a part, creates those of its volumes and directories that are waiting, and lets `body` take its root disk.
     private func addVolumes(
-        of part: BackupID, _ waiting: inout [StackRestorePlan.Disk], withRoot: Bool = false,
+        of part: BackupID, _ waiting: inout Pending, withRoot: Bool = false,
         _ body: (SpoolToken) async throws -> Void
     ) async throws {
-        let disks = waiting.filter { $0.part == part }
-        waiting.removeAll { $0.part == part }
+        let disks = waiting.volumes.filter { $0.part == part }
+        waiting.volumes.removeAll { $0.part == part }
+        var writes: [RestoredDirectories.Write] = []
+        var others: [RestoredDirectories.Write] = []
+        for write in waiting.directories {
+            // One that is inside another waits for that.
+            let isNext: Bool =
+                write.source?.part == part && !others.contains { write.target.subpath(below: $0.target) != nil }
+            if isNext { writes.append(write) } else { others.append(write) }
+        }
+        waiting.directories = others
         var selection = BackupSelection()
+        selection.add(writes)
         if withRoot, let size = plan.rootDisks[part]?.bytes { selection.root = size...size }
         for disk in disks { selection.volumes[disk.index] = disk.sizes }
         let stored = try plan.archive.part(part)
-        let part = withRoot ? "vm \(plan.names.name(stored.backup.vm))" : "volume \(disks.first?.volume.name ?? "")"
-        try await source.withDisks(of: stored, selection, stage: "restoring \(part)") { spool in
+        let first: String = disks.first.map { "volume \($0.volume.name)" } ?? "directory \(writes.first?.target ?? "")"
+        let part = withRoot ? "vm \(plan.names.name(stored.backup.vm))" : first
+        waiting.notes += try await source.withDisks(of: stored, selection, stage: "restoring \(part)") { spool in
+            var notes: [String] = []
+            for write in writes {
+                if let note = try await plan.directories.carryOut(write, from: spool) { notes.append(note) }
+                try await repositories.stacks.change(tenant, plan.names.stack) {
+                    $0.spec.restore?.directories.append(write.target)
+                }
+            }
             for disk in disks {
                 guard let id = plan.progress.volumes[disk.volume.name] else { continue }
                 try await source.addVolume(disk.index, in: spool, as: disk.volume, id: id)
             }
             try await body(spool)
+            return notes
         }
     }
 
-    private func addMachine(_ workload: RestoredWorkload, _ waiting: inout [StackRestorePlan.Disk]) async throws {
+    private func addMachine(_ workload: RestoredWorkload, _ waiting: inout Pending) async throws {
         let present =
             plan.created.contains(workload.reference) ? try await repositories.machines.get(tenant, workload.name) : nil
         if present?.hasOwnDisk == true { return }
@@ -130,6 +194,7 @@ struct StackRestore: Sendable {
         var spec = try await MachineResolution(context).resolve(request, routing, tenant: tenant, requestID: requestID)
         routing.pin(&spec)
         spec.keepNames(of: workload.original.spec)
+        plan.directories.authorize(&spec)
         spec.backups = try schedules.backups(workload.original.spec.backups)
         spec.snapshots = try schedules.snapshots(workload.original.spec.snapshots)
         func create(_ spec: MachineSpec) async throws -> (machine: VirtualMachine, operation: Operation) {
@@ -163,6 +228,8 @@ struct StackRestore: Sendable {
         old.volumes = request.volumes
         var template = try await templates.resolve(request, replacing: old)
         template.keepNames(of: old)
+        plan.directories.authorize(&template)
+        template.clusterPorts = try await MachineClaims(context: context).choosingFree(template.clusterPorts, on: nil)
         let version = ServiceVersion(
             number: 1, machine: template, imageDigest: try await templates.imageDigest(of: template))
         var spec = ServiceSpec(replicas: 0, current: version)

@@ -4,13 +4,12 @@ internal import CoveyScheduler
 
 extension StackRestorePlan {
     /// Gives up the ports that cannot be published. Errors: all else that is missing or in the way.
-    ///
-    /// - Parameter starts: False lets it do without secrets and capacity.
-    mutating func check(starts: Bool) async throws {
+    mutating func check() async throws {
+        let starts: Bool = wish.starts
         let repositories = context.repositories
         var preflight = Preflight(context, tenant: tenant)
         preflight.add(conflicts)
-        for index in workloads.indices where !created.contains(workloads[index].reference) {
+        for index in workloads.indices where !created.contains(workloads[index].reference) && wish.replacement == nil {
             if let obstacle = try await obstacleToPorts(of: workloads[index].request) {
                 workloads[index].dropPorts(because: obstacle.message)
             }
@@ -56,7 +55,7 @@ extension StackRestorePlan {
         let request = request(for: workload)
         do {
             try Caller.acting.check(request, in: tenant)
-            let isHere = workload.service == nil || !request.volumes.isEmpty
+            let isHere = workload.service == nil || !request.volumes.isEmpty || !request.shares.isEmpty
             var spec = try await context.validation(on: isHere ? context.settings.node : nil).spec(request)
             for index in spec.volumes.indices where workload.service == nil { spec.volumes[index].volumeID = nil }
             if let service = workload.service {
@@ -77,7 +76,7 @@ extension StackRestorePlan {
     private func obstacleToPorts(of request: MachineRequest) async throws -> CoveyError? {
         var trial = MachineSpec(image: "")
         trial.ports = request.ports.filter { $0.hostPort != 0 }
-        trial.clusterPorts = request.clusterPorts
+        trial.clusterPorts = request.clusterPorts.filter { $0.hostPort != 0 }
         guard !trial.hostPorts.isEmpty else { return nil }
         do {
             try Caller.acting.check(creating: trial, in: tenant)
@@ -91,6 +90,10 @@ extension StackRestorePlan {
     private func checkPermissions() throws(CoveyError) {
         if !networks.isEmpty {
             try Caller.acting.require(Permission(.network, .create), in: tenant, for: "restoring a network")
+        }
+        if workloads.contains(where: { !$0.request.shares.isEmpty }) {
+            try Caller.acting.require(
+                Permission(.hostShare, .use), in: tenant, for: "restoring a directory of the host")
         }
         if workloads.contains(where: { $0.service != nil }) {
             try Caller.acting.require(Permission(.service, .create), in: tenant, for: "restoring a service")
@@ -119,7 +122,7 @@ extension StackRestorePlan {
         let repositories = context.repositories
         var machines: [MachineSpec] = []
         var services: Int64 = 0
-        for (workload, spec) in planned {
+        for (workload, spec) in planned where !isReplaced(workload.reference) {
             let exists = created.contains(workload.reference)
             guard let service = workload.service else {
                 if !exists { machines.append(spec) }
@@ -130,7 +133,8 @@ extension StackRestorePlan {
             machines += Array(repeating: spec, count: workload.starts ? max(service.spec.replicas - running, 0) : 0)
         }
         try await repositories.tenants.volumeAllowance(of: tenant).check(
-            volumes.map(\.volume.size), of: machines,
+            volumes.map(\.volume).filter { !isReplaced(ResourceReference("volume", $0.name)) }.map(\.size),
+            of: machines,
             and: [.services: services, .networks: Int64(networks.count), .images: Int64(imports)])
     }
 
@@ -138,7 +142,9 @@ extension StackRestorePlan {
         -> [CoveyError]
     {
         let repositories = context.repositories
-        let view = try await repositories.placements.view(from: context.settings.node)
+        var view = try await repositories.placements.view(from: context.settings.node)
+        let freed: [MachineID] = wish.replacement?.machines.map(\.metadata.id) ?? []
+        for index in view.members.indices { view.members[index].reservations.removeAll { freed.contains($0.machine) } }
         let isCluster = try await repositories.nodes.isCluster()
         var scheduler = Scheduler(view)
         var lacks: [CoveyError] = []

@@ -13,7 +13,25 @@ struct StackRestorePlan: Sendable {
         var sizes: ClosedRange<Int64>
     }
 
+    /// How it was asked for.
+    struct Wish: Sendable {
+        /// Nil is the name that it had.
+        var name: String?
+        var options: RestoreOptions = RestoreOptions()
+        /// Whether what exists is left alone, and is no conflict.
+        var keepsExisting: Bool = false
+        /// False lets it do without secrets and capacity.
+        var starts: Bool = true
+        /// Whether a directory that is named takes the place of what is there.
+        var replaces: Bool = false
+        /// What will be gone before anything is created.
+        var replacement: StackReplacement?
+        var drill: DrillSite?
+    }
+
     let archive: StackArchive
+    let wish: Wish
+    private(set) var directories: RestoredDirectories
     let names: StackNames
     /// What the stack's record has until the restore is complete.
     private(set) var progress: StackRestoreProgress
@@ -35,26 +53,31 @@ struct StackRestorePlan: Sendable {
     private var repositories: Repositories { context.repositories }
     private var manifest: StackManifest { archive.manifest }
 
-    /// - Parameters:
-    ///   - name: Nil is the name that it had.
-    ///   - keepsExisting: Whether what exists is left alone, and is no conflict.
-    init(_ archive: StackArchive, as name: String?, keepsExisting: Bool) async throws {
+    /// The parts that a first attempt reads to their ends.
+    var downloadedParts: Set<BackupID> {
+        Set(workloads.compactMap(\.part) + volumes.map(\.part) + directories.writes.compactMap(\.source?.part))
+    }
+
+    init(_ archive: StackArchive, _ wish: Wish) async throws {
         let context = archive.source.context
-        let nodes = context.repositories.nodes
+        let gateway: any BackupGateway = archive.source.catalog.gateway
         self.archive = archive
-        names = StackNames(archive.manifest, as: name)
+        self.wish = wish
+        names = StackNames(archive.manifest, as: wish.name)
         try Names.check(names.stack, kind: "stack")
         let earlier = try await context.repositories.stacks.record(archive.source.tenant, names.stack)?.spec.restore
         let resumed = earlier?.backup == archive.backup.id ? earlier : nil
         progress = resumed ?? StackRestoreProgress(backup: archive.backup.id, node: context.settings.node)
         progress.node = context.settings.node
-        workloads = RestoredWorkload.all(
-            of: archive.manifest, names: names, on: try await nodes.get(context.settings.node),
-            isInCluster: try await nodes.isCluster())
-        let existing = try await planWorkloads(isResumed: resumed != nil) + planVolumes()
+        progress.earlier = archive.earlier
+        directories = try await RestoredDirectories(of: [], from: [], RestoredDirectories.Request(), gateway: gateway)
+        workloads = []
+        workloads = try await restoredWorkloads(RestoreTerms())
+        var sources: [RestoredDirectories.Source] = []
+        let existing = try await planWorkloads(isResumed: resumed != nil) + planVolumes(finding: &sources)
+        if wish.keepsExisting { progress.kept += existing.filter { !progress.kept.contains($0) } }
+        try await planDirectories(from: sources, refusing: existing)
         try await planNetworks()
-        if keepsExisting { progress.kept += existing.filter { !progress.kept.contains($0) } }
-        workloads.removeAll { [kept = progress.kept] in kept.contains($0.reference) }
         notes += existing.filter(progress.kept.contains).map { "\($0) exists, and stays as it is" }
         try await checkPlacesOfVolumes()
         let refused = existing.filter { !progress.kept.contains($0) }.map(\.description)
@@ -63,8 +86,82 @@ struct StackRestorePlan: Sendable {
                 CoveyError(
                     .conflict, "\(refused.joined(separator: ", ")) already exist\(refused.count == 1 ? "s" : "")",
                     remedy:
-                        "restore a second stack with --as NAME, only what is missing with --keep-existing, or remove them"
+                        wish.replaces
+                        ? "they are not the stack's alone: keep them with --keep-existing, or remove them"
+                        : "go back in place with --replace, restore a copy with --as NAME, or only what is missing with --keep-existing"
                 ))
+        } else if names.isCopy, resumed == nil, !wish.keepsExisting, !wish.replaces,
+            try await !repositories.stacks.members(tenant, names.stack).isEmpty
+        {
+            conflicts.append(
+                CoveyError(.conflict, "stack \(names.stack) already exists", remedy: "choose another name"))
+        }
+    }
+
+    private func restoredWorkloads(_ terms: RestoreTerms) async throws -> [RestoredWorkload] {
+        let here: Node = try await repositories.nodes.get(context.settings.node)
+        let isCluster: Bool = try await repositories.nodes.isCluster()
+        var all: [RestoredWorkload] = RestoredWorkload.all(
+            of: manifest, names: names, on: here, isInCluster: isCluster && wish.drill == nil, terms: terms)
+        for index in all.indices where wish.drill != nil {
+            all[index].request.idle = nil
+            all[index].request.idleStop = nil
+            all[index].request.startAtBoot = false
+            // Its check can only run on this node.
+            if isCluster { all[index].request.placement.node = here.metadata.name }
+        }
+        return all
+    }
+
+    /// Also gives the workloads what they get of the host, and leaves out those that are kept.
+    ///
+    /// - Parameter existing: What is in the way. The directories that it has are not a second problem.
+    private mutating func planDirectories(
+        from sources: [RestoredDirectories.Source], refusing existing: [ResourceReference]
+    )
+        async throws
+    {
+        var members: [RestoredDirectories.Member] = []
+        for workload in workloads
+        where !progress.kept.contains(workload.reference) && !existing.contains(workload.reference) {
+            let old: VirtualMachine = workload.original
+            let replica: VirtualMachine? = archive.carriers.map(\.resource).first {
+                $0.spec.service?.name == old.metadata.name
+            }
+            var member: RestoredDirectories.Member = RestoredDirectories.Member(
+                machine: old, node: workload.service == nil ? old.status.node : replica?.status.node)
+            if created.contains(workload.reference) {
+                member.created =
+                    workload.service == nil
+                    ? try await repositories.machines.get(tenant, workload.name).spec
+                    : try await repositories.services.get(tenant, workload.name).spec.current.machine
+            }
+            members.append(member)
+        }
+        let request: RestoredDirectories.Request = RestoredDirectories.Request(
+            options: wish.options, copy: names.isCopy ? names.stack : nil, keepsExisting: wish.keepsExisting,
+            replaces: wish.replaces, starts: wish.starts, isLenient: manifest.scope == nil && wish.drill == nil,
+            done: progress.directories, drill: wish.drill)
+        directories = try await RestoredDirectories(
+            of: members, from: sources, request, gateway: archive.source.catalog.gateway)
+        conflicts += directories.problems
+        notes += directories.notes
+        var terms: RestoreTerms = RestoreTerms()
+        terms.options = wish.options
+        terms.places = directories.places
+        // What is left alone holds nothing back.
+        for workload in workloads where progress.kept.contains(workload.reference) {
+            let paths: [String] = workload.original.spec.shares.map(\.plainHostPath)
+            terms.places[workload.original.metadata.name] = Dictionary(paths.map { ($0, $0) }) { $1 }
+        }
+        terms.startsAll = wish.drill != nil && !workloads.contains { $0.starts || $0.isHeldBack }
+        if names.isCopy {
+            terms.proxied = try await archive.source.proxied(
+                workloads.flatMap(\.original.spec.secretNames), known: manifest.secrets)
+        }
+        workloads = try await restoredWorkloads(terms).filter { [kept = progress.kept] in !kept.contains($0.reference) }
+        for index in volumes.indices {
+            volumes[index].volume.labels = try directories.labels(ofVolume: volumes[index].volume.labels)
         }
     }
 
@@ -78,7 +175,9 @@ struct StackRestorePlan: Sendable {
         var existing: [ResourceReference] = []
         for workload in workloads {
             let machine = machines.first { $0.metadata.name == workload.name }
-            guard machine != nil || services.contains(workload.name) else { continue }
+            guard machine != nil || services.contains(workload.name),
+                !isReplaced(ResourceReference(machine == nil ? "service" : "vm", workload.name))
+            else { continue }
             var isRestored = isResumed && !progress.kept.contains(workload.reference)
             if let machine {
                 let hasOtherDisk = machine.hasOwnDisk && machine.status.copiedFrom != workload.original.metadata.id
@@ -92,13 +191,19 @@ struct StackRestorePlan: Sendable {
     }
 
     /// Returns those that exist, and are not from this restore.
-    private mutating func planVolumes() async throws -> [ResourceReference] {
+    private mutating func planVolumes(finding sources: inout [RestoredDirectories.Source]) async throws
+        -> [ResourceReference]
+    {
         var mounted: [String: Disk] = [:]
-        for entry in manifest.machines where entry.resource.spec.service == nil || !entry.resource.spec.volumes.isEmpty
-        {
+        for entry in archive.carriers {
+            let spec: MachineSpec = entry.resource.spec
+            guard spec.service == nil || !spec.volumes.isEmpty || !spec.shares.isEmpty else { continue }
             guard let part = entry.part else { continue }
             let contents = try await archive.contents(of: part)
             rootDisks[part] = contents.rootDisk
+            sources += contents.directories.enumerated().map {
+                RestoredDirectories.Source(directory: $1, part: part, index: $0, node: entry.resource.status.node)
+            }
             for (index, volume) in contents.volumes.enumerated() where mounted[volume.name] == nil {
                 mounted[volume.name] = Disk(
                     volume: volume, part: part, index: index, sizes: volume.size.bytes...volume.size.bytes)
@@ -114,18 +219,22 @@ struct StackRestorePlan: Sendable {
                     remedy: "use an earlier one, with --at")
             }
             let name = names.volume(old.metadata.name)
-            if let volume = present.first(where: { $0.metadata.name == name }) {
+            if let volume = present.first(where: { $0.metadata.name == name }),
+                !isReplaced(ResourceReference("volume", name))
+            {
                 if volume.metadata.id != progress.volumes[name] { existing.append(ResourceReference("volume", name)) }
                 continue
             }
             disk.volume.name = name
-            disk.volume.labels = names.labels(old.metadata.labels)
+            disk.volume.labels = names.labels(ofRestored: old.metadata.labels, isMember: false)
             // An interrupted attempt may have left files under the last id.
             progress.volumes[name] = context.ids.next(Volume.self)
             volumes.append(disk)
         }
         return existing
     }
+
+    func isReplaced(_ resource: ResourceReference) -> Bool { wish.replacement?.removed.contains(resource) == true }
 
     /// A VM gets its root disk here, so a volume that is kept or was restored earlier must be here too.
     private mutating func checkPlacesOfVolumes() async throws {
@@ -151,15 +260,21 @@ struct StackRestorePlan: Sendable {
         for old in manifest.networks {
             let name = names.name(old.metadata.name)
             let present = existing.first { $0.metadata.name == name }
+            let egress: EgressPolicy = names.isCopy ? wish.options.egress(copying: old.spec.egress) : old.spec.egress
+            if names.isCopy, let present,
+                present.metadata.labels.stackName != names.stack || !present.spec.isolated || present.spec.reachesHost
+            {
+                conflicts.append(
+                    CoveyError(.conflict, "network \(name) already exists", remedy: "choose another name for the copy"))
+            }
             if present != nil || name == Networks.defaultName {
-                if old.spec.egress != .open, present?.spec.egress != old.spec.egress {
-                    keepEgress(of: old, named: name)
-                }
+                if egress != .open, present?.spec.egress != egress { keep(egress, ofNetwork: name) }
                 continue
             }
             var request = NetworkRequest(
-                name: name, labels: names.labels(old.metadata.labels), block6: old.spec.block6 == nil ? .none : .auto,
-                mtu: old.spec.mtu, egress: old.spec.egress)
+                name: name, labels: names.labels(ofRestored: old.metadata.labels, isMember: false),
+                block6: old.spec.block6 == nil ? .none : .auto,
+                mtu: old.spec.mtu, egress: egress)
             if choosesBlocks {
                 request.block = old.spec.block
                 request.block6 = old.spec.block6.map { .block($0) } ?? .none
@@ -168,13 +283,14 @@ struct StackRestorePlan: Sendable {
             if old.spec.reachesHost { notes.append("network \(name): its access to the host is dropped") }
             if !old.spec.isolated { notes.append("network \(name): its access to other networks is dropped") }
         }
+        if names.isCopy, !manifest.networks.isEmpty, let note = wish.options.noteOnEgress { notes.append(note) }
     }
 
     /// A VM must not reach more than it did.
-    private mutating func keepEgress(of old: Network, named name: String) {
+    private mutating func keep(_ egress: EgressPolicy, ofNetwork name: String) {
         for (index, workload) in workloads.enumerated()
         where workload.request.egress == nil && workload.request.networks?.first?.network == name {
-            workloads[index].request.egress = old.spec.egress
+            workloads[index].request.egress = egress
             workloads[index].note("it keeps the egress policy that network \(name) had")
         }
     }

@@ -13,6 +13,19 @@ struct StackStart: Sendable {
     private var repositories: Repositories { context.repositories }
 
     func run() async throws {
+        do { try await startMembers() } catch let error as CoveyError where error.code != .cancelled {
+            var failure = error.with(context: "stack \(plan.names.stack) is restored")
+            failure.remedy = (error.remedy.map { "\($0); " } ?? "") + "then repeat the restore, which starts the rest"
+            throw failure
+        }
+        try await repositories.stacks.change(tenant, plan.names.stack) { record in
+            record.spec.restore = nil
+            record.spec.backups?.since = repositories.now()
+            record.spec.backups?.drill?.since = repositories.now()
+        }
+    }
+
+    func startMembers() async throws {
         for workload in plan.workloads where workload.starts {
             plan.archive.source.progress(OperationStage(name: "starting \(workload.name)", state: .running))
             do {
@@ -22,16 +35,8 @@ struct StackStart: Sendable {
                     try await start(workload.name)
                 }
             } catch let error as CoveyError where error.code != .cancelled {
-                var failure = error.with(
-                    context: "stack \(plan.names.stack) is restored, but \(workload.reference) did not start")
-                failure.remedy =
-                    (error.remedy.map { "\($0); " } ?? "") + "then repeat the restore, which starts the rest"
-                throw failure
+                throw error.with(context: "\(workload.reference) did not start")
             }
-        }
-        try await repositories.stacks.change(tenant, plan.names.stack) { record in
-            record.spec.restore = nil
-            record.spec.backups?.since = repositories.now()
         }
     }
 

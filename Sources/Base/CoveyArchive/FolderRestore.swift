@@ -1,0 +1,157 @@
+internal import CCovey
+package import CoveyModel
+internal import CoveySystem
+internal import Glibc
+
+/// Makes a directory or a file of the archive of a ``FolderSnapshot``, which is not trusted. It overwrites nothing, and
+/// what it makes appears at once. All calls block.
+package struct FolderRestore {
+    /// The owner that a guest sees for a user of the host that it has no id for.
+    private static let nobody: UInt32 = 65_534
+    private static let staging: String = ".covey-restore"
+
+    private let target: String
+
+    package init(to path: String) {
+        guard let real = realpath(path, nil) else {
+            target = path
+            return
+        }
+        target = String(cString: real)
+        free(real)
+    }
+
+    /// What is at its place.
+    package func examine() throws -> DirectoryState {
+        var facts: stat = stat()
+        guard lstat(target, &facts) == 0 else {
+            guard errno == ENOENT else { throw problem("reading", Array(target.utf8)) }
+            var parent: String = parentFolder(target)
+            while !fileExists(parent), parent != "/" { parent = parentFolder(parent) }
+            return DirectoryState(.missing, isWritable: Self.mayWrite(parent), isMovable: false)
+        }
+        let isMovable: Bool = canStageBeside
+        guard facts.st_mode & S_IFMT == S_IFDIR else {
+            return DirectoryState(.file, isWritable: isMovable, isMovable: isMovable)
+        }
+        let isEmpty: Bool = try Set(children(of: target)).isSubset(
+            of: [Self.staging, "lost+found"].map { Array($0.utf8) })
+        return DirectoryState(
+            isEmpty ? .empty : .occupied, isWritable: isMovable || Self.mayWrite(target), isMovable: isMovable)
+    }
+
+    /// Returns where what was there is now; nil if nothing was.
+    ///
+    /// - Parameters:
+    ///   - replaces: Whether what is there is renamed, instead of being an error.
+    ///   - exists: Whether this process has an id for a user, or for a group.
+    package func unpack(
+        from archive: Int32, isFile: Bool, replaces: Bool, exists: @escaping (_ id: UInt32, _ isGroup: Bool) -> Bool
+    ) throws -> String? {
+        let state: DirectoryState = try examine()
+        let isFree: Bool = state.isFree(forFile: isFile)
+        guard isFree || replaces else { throw CoveyError(.conflict, "\(target) exists, and is not empty") }
+        try Self.makeParents(of: target)
+        let isInside: Bool =
+            try isFree && state.content == .empty && (!state.isMovable || !children(of: target).isEmpty)
+        let name: Substring = target.split(separator: "/").last?.prefix(100) ?? ""
+        let stage: String = isInside ? "\(target)/\(Self.staging)" : "\(parentFolder(target))/.\(name)\(Self.staging)"
+        try removeTree(stage)
+        guard mkdir(stage, 0o700) == 0 else { throw problem("creating", Array(stage.utf8)) }
+        do {
+            let root: TarEntry? = try fill(stage, from: archive, exists)
+            if !isFile, let root { try dress(isInside ? target : stage, like: root) }
+            let aside: String? = isFree ? nil : try moveAside(target)
+            try place(stage, isFile: isFile, isInside: isInside)
+            try syncFolder(isInside ? target : parentFolder(target))
+            return aside
+        } catch {
+            try removeTree(stage)
+            throw error
+        }
+    }
+
+    /// Returns the entry of the directory itself.
+    private func fill(_ stage: String, from archive: Int32, _ exists: @escaping (UInt32, Bool) -> Bool) throws
+        -> TarEntry?
+    {
+        var root: TarEntry?
+        let unpacker: Unpacker = Unpacker(Unpacker.Options(isExact: true, isPlainArchive: true), from: archive)
+        unpacker.syncs = true
+        unpacker.onEntry = { entry, parts in
+            entry.user = try Self.owner(entry.user, exists: exists(entry.user, false))
+            entry.group = try Self.owner(entry.group, exists: exists(entry.group, true))
+            // Nothing in it may run with the rights of its owner.
+            entry.mode &= ~UInt32(entry.kind == .folder ? S_ISUID : S_ISUID | S_ISGID)
+            entry.attributes.removeAll { attribute in
+                !["user.", "system.posix_acl_"].contains { attribute.name.starts(with: $0.utf8) }
+            }
+            if parts.isEmpty { root = entry }
+            return true
+        }
+        try unpacker.unpack(to: stage)
+        return root
+    }
+
+    /// The highest id leaves a file to whoever has created it.
+    private static func owner(_ id: UInt32, exists: Bool) throws -> UInt32 {
+        guard !exists else { return id }
+        guard id == nobody else {
+            throw CoveyError(
+                .denied, "its files belong to ID \(id), for which you have no subordinate ID",
+                remedy: "give your user a range in /etc/subuid and /etc/subgid, or restore as root")
+        }
+        return .max
+    }
+
+    private func dress(_ folder: String, like entry: TarEntry) throws {
+        guard chown(folder, entry.user, entry.group) == 0, chmod(folder, entry.mode) == 0 else {
+            // It belongs to another user of the host, as the original did.
+            if errno == EPERM, [Self.nobody, .max].contains(entry.user) { return }
+            throw problem("changing the owner of", Array(target.utf8))
+        }
+    }
+
+    private func place(_ stage: String, isFile: Bool, isInside: Bool) throws {
+        let own: [UInt8] = Array(target.utf8)
+        guard isFile || isInside else {
+            // It replaces only an empty directory.
+            guard rename(stage, target) == 0 else { throw problem("creating", own) }
+            return
+        }
+        let names: [[UInt8]] = try children(of: stage)
+        guard !isFile || names.count == 1 else { throw CoveyError(.corrupt, "the archive of \(target) is no file") }
+        for name in names {
+            let new: [UInt8] = isFile ? own : own + [47] + name
+            let moved: Int32 = withPath(Array(stage.utf8) + [47] + name) { old in
+                withPath(new) { covey_rename_new(old, $0) }
+            }
+            guard moved == 0 || name == Array("lost+found".utf8) else { throw problem("creating", new) }
+        }
+        try removeTree(stage)
+    }
+
+    /// Whether a sibling can be renamed to it, which rules out a mount point.
+    private var canStageBeside: Bool {
+        var own: stat = stat()
+        var parent: stat = stat()
+        return lstat(target, &own) == 0 && stat(parentFolder(target), &parent) == 0 && own.st_dev == parent.st_dev
+            && target != "/" && Self.mayWrite(parentFolder(target))
+    }
+
+    private func children(of folder: String) throws -> [[UInt8]] {
+        let opened: Int32 = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        guard opened >= 0 else { throw problem("reading", Array(folder.utf8)) }
+        defer { close(opened) }
+        return try names(in: opened, Array(folder.utf8))
+    }
+
+    private static func mayWrite(_ folder: String) -> Bool { faccessat(AT_FDCWD, folder, W_OK | X_OK, AT_EACCESS) == 0 }
+
+    private static func makeParents(of path: String) throws {
+        let parent: String = parentFolder(path)
+        guard !fileExists(parent), parent != path else { return }
+        try makeParents(of: parent)
+        guard mkdir(parent, 0o755) == 0 || errno == EEXIST else { throw problem("creating", Array(parent.utf8)) }
+    }
+}

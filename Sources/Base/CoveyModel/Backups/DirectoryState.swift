@@ -1,0 +1,17 @@
+/// What a restore finds at a path of the host, with its caller's permissions.
+package struct DirectoryState: Hashable, Codable, Sendable {
+    package enum Content: String, Codable, Sendable { case missing, empty, occupied, file }
+
+    package var content: Content
+    package var isWritable: Bool
+    /// Whether it can be renamed.
+    package var isMovable: Bool
+
+    package init(_ content: Content, isWritable: Bool, isMovable: Bool) {
+        self.content = content
+        self.isWritable = isWritable
+        self.isMovable = isMovable
+    }
+
+    package func isFree(forFile: Bool) -> Bool { content == .missing || content == .empty && !forFile }
+}

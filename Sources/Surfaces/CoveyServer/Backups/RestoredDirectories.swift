@@ -1,0 +1,327 @@
+internal import CoveyModel
+internal import CoveyStorage
+internal import CoveySystem
+internal import FoundationEssentials
+
+/// Decides where the host directories of a backup go, and writes them. No path of a manifest is used unless the caller
+/// has named or accepted it, and then with the caller's permissions.
+struct RestoredDirectories: Sendable {
+    /// A directory's data in a backup.
+    struct Source: Hashable, Sendable {
+        var directory: BackupDirectory
+        var part: BackupID
+        /// Its position in the part's archive.
+        var index: Int
+        var node: NodeID?
+    }
+
+    /// A VM or a service's template, as the backup has it.
+    struct Member: Sendable {
+        var machine: VirtualMachine
+        var node: NodeID?
+        /// What an earlier attempt has made of it.
+        var created: MachineSpec?
+    }
+
+    struct Write: Hashable, Sendable {
+        /// Nil makes an empty directory of a drill.
+        var source: Source?
+        var target: String
+        var replaces: Bool = false
+    }
+
+    /// How the restore was asked for.
+    struct Request: Sendable {
+        var options: RestoreOptions = RestoreOptions()
+        /// The name of a copy.
+        var copy: String?
+        var keepsExisting: Bool = false
+        var replaces: Bool = false
+        var starts: Bool = true
+        /// Whether a directory without data is dropped, instead of being asked for.
+        var isLenient: Bool = false
+        /// The targets that an earlier attempt has written.
+        var done: [String] = []
+        var drill: DrillSite?
+    }
+
+    /// One host path of one node, and those that mount it.
+    private struct Mount {
+        var path: String
+        var node: NodeID?
+        var share: SharedFolder
+        var users: [Member]
+        var source: Source?
+
+        var isPrivate: Bool { share.holdsData || source != nil }
+    }
+
+    /// Each after those that it is in.
+    private(set) var writes: [Write] = []
+    /// See ``RestoreTerms/places``.
+    private(set) var places: [String: [String: String]] = [:]
+    /// What the caller has yet to accept.
+    private(set) var proposals: [DirectoryProposal] = []
+    private(set) var problems: [CoveyError] = []
+    private(set) var notes: [String] = []
+    /// The permissions that a drill mounts a directory of the host with, by its path.
+    private var borrowed: [String: HostRights] = [:]
+    /// What has or gets data from the backup, with the writes that are done.
+    private var filled: [Write] = []
+    private var moves: RestoreOptions = RestoreOptions()
+    private let request: Request
+    private let gateway: any BackupGateway
+
+    /// - Parameter sources: The first one of a path counts.
+    init(of members: [Member], from sources: [Source], _ request: Request, gateway: any BackupGateway) async throws {
+        self.request = request
+        self.gateway = gateway
+        let mounts: [Mount] = Self.mounts(of: members, sources)
+        for mount in mounts {
+            guard let target = try await plan(mount, among: mounts) else { continue }
+            for user in mount.users { places[user.machine.metadata.name, default: [:]][mount.path] = target }
+            if target != mount.path, mount.path != "/" { moves.directories[mount.path] = target }
+        }
+    }
+
+    /// Where a path of the original is now.
+    func place(of path: String) -> String {
+        path.hasPrefix("/") ? moves.replacement(for: path) ?? request.options.replacement(for: path) ?? path : path
+    }
+
+    /// Gives the shares of a drill's VM the permissions that they were found with.
+    func authorize(_ spec: inout MachineSpec) {
+        for (index, share) in spec.shares.enumerated() {
+            guard let rights = borrowed[share.hostPath] else { continue }
+            spec.shares[index].uid = rights.uid
+            spec.shares[index].gid = rights.gid
+            spec.shares[index].groups = rights.groups
+        }
+    }
+
+    /// The labels of a restored volume. One that stands for a directory follows that, and becomes the caller's.
+    func labels(ofVolume old: [String: String]) throws -> [String: String] {
+        guard old[Volume.binderLabel] != nil else { return old }
+        var labels: [String: String] = old
+        labels[Volume.binderLabel] = HostRights.ofCaller.map { "\($0.uid)" }
+        guard var options = old.bindOptions, let path = options["device"]?.plainPath else { return labels }
+        // Nobody has accepted a directory that no member mounts.
+        if !places.values.contains(where: { $0[path] != nil }) { labels[Volume.binderLabel] = nil }
+        guard place(of: path) != path else { return labels }
+        options["device"] = place(of: path)
+        labels[Volume.optionsLabel] = String(decoding: try JSONEncoder().encode(options), as: UTF8.self)
+        return labels
+    }
+
+    /// Unpacks a downloaded directory. Returns a note if something was in its place.
+    func carryOut(_ write: Write, from spool: SpoolToken?) async throws -> String? {
+        guard let source = write.source, let spool else {
+            try await gateway.makeDrillDirectory(write.target)
+            return nil
+        }
+        do {
+            let aside: String? = try await gateway.unpackDirectory(
+                source.index, in: spool, at: try asCaller(write.target, bind: source.directory.bind),
+                isFile: source.directory.isFile, replaces: write.replaces)
+            return aside.map { "what was at \(write.target) is now at \($0)" }
+        } catch let error as CoveyError { throw error.with(context: "directory \(write.target) was not restored") }
+    }
+
+    private static func mounts(of members: [Member], _ sources: [Source]) -> [Mount] {
+        var mounts: [Mount] = []
+        for member in members {
+            for share in member.machine.spec.shares {
+                let path: String = share.plainHostPath
+                if let index = mounts.firstIndex(where: { $0.path == path && $0.node == member.node }) {
+                    mounts[index].users.append(member)
+                    if share.holdsData { mounts[index].share = share }
+                    continue
+                }
+                let source: Source? = sources.first { $0.directory.path == path && $0.node == member.node }
+                mounts.append(Mount(path: path, node: member.node, share: share, users: [member], source: source))
+            }
+        }
+        return mounts.enumerated().sorted {
+            ($0.element.path.utf8.count, $0.offset) < ($1.element.path.utf8.count, $1.offset)
+        }
+        .map(\.element)
+    }
+
+    /// Returns where it is mounted; nil drops it.
+    private mutating func plan(_ mount: Mount, among all: [Mount]) async throws -> String? {
+        let path: String = mount.path
+        let isExcluded: Bool = request.options.exclude.contains(path)
+        guard HostRights.ofCaller != nil else {
+            if isExcluded || mount.share.isHostSetting || mount.share.isNull || request.isLenient { return nil }
+            return refuse(
+                .denied, "only a user of the host can restore the directory \(path)",
+                "run the restore on the host itself, or add --exclude \(path)")
+        }
+        if SharedFolder(hostPath: path, path: "").isHostSetting || path == "/dev/null" {
+            return try await state(of: path)?.content == .missing ? nil : path
+        }
+        var given: String? = request.options.replacement(for: path)
+        if let created = mount.users.first(where: { $0.created != nil }) {
+            let old: SharedFolder? = created.machine.spec.shares.first { $0.plainHostPath == path }
+            guard let own = created.created?.shares.first(where: { $0.path == old?.path }) else { return nil }
+            given = own.hostPath
+        }
+        if request.drill != nil, mount.isPrivate { given = nil }
+        let target: String = given ?? proposedPlace(of: mount, among: all)
+        if request.copy != nil, request.drill == nil, mount.isPrivate,
+            let other = all.first(where: { $0.share.holdsData && $0.share.overlaps(target) })
+        {
+            return refuse(
+                .invalid, "the copy would write to the original's directory \(other.path)",
+                "give it another: --dir \(path)=NEW")
+        }
+        let outer: Write? = filled.last { write in
+            write.source.flatMap { path.subpath(below: $0.directory.path) }.map { write.target + $0 } == target
+        }
+        let isOmitted: Bool = outer?.source?.directory.omitted.contains { path.subpath(below: $0) != nil } == true
+        if outer != nil, !isOmitted || mount.source == nil { return target }
+        if let source = mount.source, !isExcluded {
+            return try await plan(Write(source: source, target: target), isNamed: given != nil, isInNew: outer != nil)
+        }
+        return try await planWithoutData(mount, at: target, isNamed: given != nil, isExcluded: isExcluded)
+    }
+
+    private func proposedPlace(of mount: Mount, among all: [Mount]) -> String {
+        let outermost: (offset: Int, element: Mount)? = all.enumerated().first {
+            $0.element.isPrivate && $0.element.node == mount.node && mount.path.subpath(below: $0.element.path) != nil
+                && ($0.element.source != nil || $0.element.path == mount.path)
+        }
+        guard let (number, outer) = outermost, let rest = mount.path.subpath(below: outer.path) else {
+            return mount.path
+        }
+        if let drill = request.drill { return "\(drill.folder)/\(number)\(rest)" }
+        // Two nodes may have different data under one path.
+        let isSecond: Bool = all.prefix(number).contains { $0.isPrivate && $0.path == outer.path }
+        let suffixes: [String?] = [request.copy, isSecond ? outer.users.first?.machine.metadata.name : nil]
+        return ([outer.path] + suffixes.compactMap(\.self)).joined(separator: ".") + rest
+    }
+
+    private mutating func plan(_ wanted: Write, isNamed: Bool, isInNew: Bool) async throws -> String? {
+        guard let directory = wanted.source?.directory else { return nil }
+        var write: Write = wanted
+        if filled.contains(where: { $0.target == write.target }) {
+            write.target += ".\(write.source?.part.tail(8) ?? "")"
+        }
+        let target: String = write.target
+        if request.done.contains(target) {
+            filled.append(write)
+            return target
+        }
+        if !isInNew, request.drill == nil {
+            guard let state = try await state(of: target) else { return nil }
+            let isFree: Bool = state.isFree(forFile: directory.isFile)
+            write.replaces = !isFree && request.replaces && isNamed
+            if !isFree, !write.replaces {
+                guard request.keepsExisting else { return refuseOccupied(target, for: directory.path) }
+                notes.append("directory \(target) exists, and stays as it is")
+                propose(directory.path, at: target, isWritten: false, unless: isNamed)
+                return target
+            }
+            guard write.replaces ? state.isMovable : state.isWritable else {
+                return refuse(
+                    .denied, "you cannot \(write.replaces ? "rename" : "create") \(target)",
+                    "choose another place: --dir \(directory.path)=NEW")
+            }
+        }
+        writes.append(write)
+        filled.append(write)
+        guard request.drill == nil else { return target }
+        notes.append("directory \(target) gets the data" + (target == directory.path ? "" : " of \(directory.path)"))
+        propose(directory.path, at: target, isWritten: true, unless: isNamed)
+        return target
+    }
+
+    private mutating func planWithoutData(_ mount: Mount, at target: String, isNamed: Bool, isExcluded: Bool)
+        async throws -> String?
+    {
+        let path: String = mount.path
+        if let drill = request.drill {
+            if mount.isPrivate {
+                writes.append(Write(target: target))
+                return target
+            }
+            if !isNamed, let rights = drill.mounted[path] {
+                borrowed[target] = rights
+                return target
+            }
+            guard let rights = drill.caller else {
+                if request.isLenient { return nil }
+                return refuse(
+                    .notFound, "the backup lacks the read-only directory \(path), which no VM mounts on this node",
+                    "back it up too, with --include \(path)")
+            }
+            borrowed[target] = rights
+        } else if request.copy != nil, mount.isPrivate, !isNamed {
+            if isExcluded || request.isLenient { return nil }
+            return refuse(
+                .notFound, "the backup has no data of directory \(path)",
+                "give the copy one with --dir \(path)=NEW, or add --exclude \(path)")
+        }
+        let isAccepted: Bool = isNamed || isExcluded || request.options.acceptsDirectories
+        if request.isLenient, !isAccepted { return nil }
+        guard let state = try await state(of: target) else { return nil }
+        if state.content == .missing, !filled.contains(where: { target.subpath(below: $0.target) != nil }) {
+            if isExcluded || request.isLenient && !isNamed { return nil }
+            let text: String = "directory \(target) does not exist, and the backup has no data of it"
+            guard !request.starts else {
+                return refuse(.notFound, text, "create it, or add --dir \(path)=NEW or --exclude \(path)")
+            }
+            notes.append(text)
+        } else {
+            notes.append("directory \(target) is mounted as it is on this host")
+        }
+        propose(path, at: target, isWritten: false, unless: isAccepted)
+        return target
+    }
+
+    private mutating func propose(_ path: String, at target: String, isWritten: Bool, unless isAccepted: Bool) {
+        guard !isAccepted, !request.options.acceptsDirectories else { return }
+        proposals.append(DirectoryProposal(path: path, target: target, isWritten: isWritten))
+    }
+
+    private mutating func refuseOccupied(_ target: String, for path: String) -> String? {
+        refuse(
+            .conflict, "\(target) exists, and is not empty",
+            request.replaces
+                ? "replace it with --dir \(path)=\(target), or keep its present data with --exclude \(path)"
+                : "choose another place with --dir \(path)=NEW, or keep its present data with --exclude \(path)")
+    }
+
+    private mutating func refuse(_ code: ErrorCode, _ message: String, _ remedy: String) -> String? {
+        problems.append(CoveyError(code, message, remedy: remedy))
+        return nil
+    }
+
+    /// Nil if that is a problem.
+    private mutating func state(of path: String) async throws -> DirectoryState? {
+        do {
+            return try await gateway.examineDirectory(asCaller(path, bind: true))
+        } catch let error as CoveyError where error.code != .cancelled {
+            problems.append(error)
+            return nil
+        }
+    }
+
+    private func asCaller(_ path: String, bind: Bool) throws(CoveyError) -> SharedFolder {
+        guard let rights = borrowed[path] ?? HostRights.ofCaller else {
+            throw CoveyError(.denied, "only a user of the host can restore a directory")
+        }
+        var place: SharedFolder = SharedFolder(
+            hostPath: path, path: "", uid: rights.uid, gid: rights.gid, groups: rights.groups)
+        place.bind = bind
+        return place
+    }
+}
+
+extension [String: String] {
+    /// The options of a Docker volume with these labels, if it stands for a host directory.
+    var bindOptions: [String: String]? {
+        guard self[Volume.binderLabel] != nil, let text = self[Volume.optionsLabel] else { return nil }
+        return try? JSONDecoder().decode([String: String].self, from: Data(text.utf8))
+    }
+}

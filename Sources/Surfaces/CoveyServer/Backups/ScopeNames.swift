@@ -1,0 +1,97 @@
+internal import CoveyModel
+internal import CoveyRepositories
+
+/// Finds what the names of `--include` and `--exclude` mean. One that means nothing is refused, since it is a mistake.
+struct ScopeNames: Sendable {
+    let shares: [SharedFolder]
+    /// A bind volume's name stands for its directory.
+    let volumes: [Volume]
+    /// The members and volumes that may be given up.
+    var lacking: [BackupItem] = []
+
+    /// The host path or the member's name that a name means. Errors: ``ErrorCode/invalid``.
+    ///
+    /// - Parameter isExcluded: Whether it may also be a part of a directory, or a member.
+    func resolve(_ name: String, isExcluded: Bool) throws(CoveyError) -> String {
+        let paths: [String] = shares.map(\.plainHostPath)
+        if isExcluded, lacking.contains(where: { $0.name == name }) { return name }
+        if let device = volumes.first(where: { $0.metadata.name == name })?.metadata.labels.bindOptions?["device"] {
+            return device.plainPath
+        }
+        if name.hasPrefix("/") {
+            let path: String = name.plainPath
+            if paths.contains(path) { return path }
+            let inGuest: Set<String> = Set(shares.filter { $0.path == path }.map(\.plainHostPath))
+            if inGuest.count == 1, let found = inGuest.first { return found }
+            if isExcluded, paths.contains(where: { path.subpath(below: $0) != nil }) { return path }
+        }
+        throw CoveyError(
+            .invalid,
+            "\(name) is no mounted directory of the host" + (isExcluded ? ", and no member that is lacking" : ""),
+            remedy: paths.isEmpty ? "omit it" : "name one of \(Set(paths).sorted().abridged)")
+    }
+
+    func resolve(_ scope: BackupScope) throws -> BackupScope {
+        try scope.check()
+        let resolved: BackupScope = BackupScope(
+            include: try scope.include.map { try resolve($0, isExcluded: false) },
+            exclude: try scope.exclude.map { try resolve($0, isExcluded: true) })
+        try resolved.check()
+        return resolved
+    }
+
+    /// The same for a restore, whose `--dir` has to name a directory too.
+    func resolve(_ options: inout RestoreOptions) throws {
+        options.exclude = try options.exclude.map { try resolve($0, isExcluded: true) }
+        for old in options.directories.keys.sorted()
+        where !shares.contains(where: { $0.plainHostPath.subpath(below: old.plainPath) != nil }) {
+            throw CoveyError(.invalid, "nothing in the backup mounts \(old)", remedy: "omit --dir \(old)")
+        }
+    }
+
+    /// Refuses a schedule that is known to lack a directory. Errors: ``ErrorCode/invalid``.
+    func requireNames(in scope: BackupScope, for location: BackupLocation) throws(CoveyError) {
+        var own: [String: String] = [:]
+        if case .directory(let path) = location { own[path] = "the backup store" }
+        let paths: Set<String> = Set(shares.filter(scope.covers).map(\.plainHostPath)).subtracting(scope.include)
+        let problems: [CoveyError] = paths.sorted().compactMap { path in
+            BackupScope.sensitivity(of: path, own: own).map {
+                CoveyError(
+                    .invalid, "directory \(path) is only backed up if it is named, since \($0)",
+                    remedy: "add --include \(path) or --exclude \(path)")
+            }
+        }
+        if let error = CoveyError(listing: problems) { throw error }
+    }
+}
+
+extension ServiceContext {
+    /// The names that a backup of these VMs and templates can be given.
+    func scopeNames(of specs: [MachineSpec], in tenant: Tenant) async throws -> ScopeNames {
+        let shares: [SharedFolder] = specs.flatMap(\.shares)
+        guard !shares.isEmpty else { return ScopeNames(shares: [], volumes: []) }
+        // A node of an earlier release would leave the directories out.
+        if shares.contains(where: \.holdsData) { try await repositories.nodes.require(.completeBackups) }
+        return ScopeNames(shares: shares, volumes: try await repositories.volumes.list(tenant).items)
+    }
+
+    func scopeNames(of members: StackMembers, _ record: StackRecord?, in tenant: Tenant) async throws -> ScopeNames {
+        var names: ScopeNames = try await scopeNames(of: members.specs, in: tenant)
+        let present: Set<NodeID> = try await repositories.nodes.present().union([settings.node])
+        names.lacking = members.missing(by: record, except: nil) + members.unreachable(present: present)
+        return names
+    }
+}
+
+extension RestoreOptions {
+    /// Errors: ``ErrorCode/notFound`` if a backup lacks something that these options do not name.
+    func requireAcceptance(ofLacking lacks: [BackupItem], in backup: BackupID) throws(CoveyError) {
+        let open: [BackupItem] = lacks.filter { !exclude.contains($0.name) && directories[$0.name] == nil }
+        guard !open.isEmpty else { return }
+        throw CoveyError(
+            .notFound, "backup \(backup) lacks \(open.text)",
+            remedy:
+                "choose another, or restore the rest: \(open.prefix(20).map { "--exclude \($0.name)" }.joined(separator: " "))"
+        )
+    }
+}
