@@ -18,6 +18,8 @@ package struct StackResource: Hashable, Sendable {
     package var neededVolumes: [String] = []
     /// Whether the name of its image has been given to another image since.
     package var hasOldImage = false
+    /// See ``BackupScope/needsNames``.
+    var backupNeedsNames: Bool = false
     /// Why a VM that should be running has never started.
     package var startError: CoveyError?
     /// Its `files` and `userData`, by their paths in the guest.

@@ -9,7 +9,7 @@ extension StackField {
     var hasEntries: Bool {
         switch form {
         case .map: true
-        case .list, .set: !isCommand && name != "networks"
+        case .list, .set: !hasWords && name != "networks"
         case .text, .number, .flag: false
         }
     }

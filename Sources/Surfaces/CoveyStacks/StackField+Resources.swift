@@ -50,19 +50,48 @@ extension StackField {
     ]
 
     /// The keys of `covey backup schedule`. Their change replaces no VM.
-    package static let backupSchedule = [
+    static let backupSchedule: [StackField] = [
+        interval(
+            "backupEvery", "1h", about: "Interval between backups, from 1m to 366d, or none. It needs backupKeep."),
+        StackField("backupKeep", .number(1...1000), "48", about: "Number of scheduled backups to keep."),
         StackField(
-            "backupEvery", .text(), "1h", standard: .text("none"),
-            about: "Interval between backups, from 1m to 366d, or none. It needs backupKeep."
-        ) { text in
+            "backupKeepDaily", .number(0...1000), "7", standard: .number(0),
+            about: "Also keep one backup of each of this many days."),
+        StackField(
+            "backupKeepWeekly", .number(0...1000), "8", standard: .number(0),
+            about: "Also keep one backup of each of this many weeks."),
+        StackField("backupStore", .text(), "offsite", about: "The backup store, if there are several."),
+        StackField(
+            "backupInclude", .set, "/srv/config", about: "Shared host directories to back up, which are not by default."
+        ),
+        StackField(
+            "backupExclude", .set, "/srv/cache", about: "Shared host directories, or parts of them, to leave out."),
+    ]
+
+    /// The keys of drills, which only a whole stack has.
+    static let drillSchedule: [StackField] = [
+        interval(
+            "backupVerifyEvery", "7d", about: "Interval between drills of the newest backup, from 1m to 366d, or none."),
+        StackField(
+            "backupVerifyIn", .text(), "db", standard: .unset,
+            about: "The VM or service that runs backupVerifyCommand, if the stack has several."),
+        StackField("backupVerifyCommand", .list, "pg_isready", about: "A command that has to succeed in each drill."),
+    ]
+
+    /// All keys of a schedule.
+    static let ofStacks: [StackField] = backupSchedule + drillSchedule
+
+    /// Whether its items are the words of a command.
+    var hasWords: Bool { isCommand || name == "backupVerifyCommand" }
+
+    private static func interval(_ name: String, _ example: String, about: String) -> StackField {
+        StackField(name, .text(), example, standard: .text("none"), about: about) { text in
             guard text != "none" else { return [text] }
             guard let every = Duration(text: text), (Duration.seconds(60)...(.seconds(366 * 86_400))).contains(every)
             else { return nil }
             return [every.text]
-        },
-        StackField("backupKeep", .number(1...1000), "48", about: "Number of scheduled backups to keep."),
-        StackField("backupStore", .text(), "offsite", about: "The backup store, if there are several."),
-    ]
+        }
+    }
 
     private static func time(_ name: String, _ standard: Duration, about: String) -> StackField {
         StackField(name, .text(), standard.text, standard: .text(standard.text), about: about) {

@@ -17,6 +17,7 @@ package struct StackFile {
         var name: String?
         var resources: [StackResource] = []
         var machines: [String: Machine] = [:]
+        var schedule: [String: StackValue] = [:]
         for (key, value) in try map(root, "a stack") {
             let word = try string(key, "a key")
             if word == "stack" {
@@ -34,17 +35,19 @@ package struct StackFile {
                         throw refusal(key, "\(resource.name) is both a VM and a service", remedy: "rename one of them")
                     }
                 }
+            } else if let field = StackKind.stack.field(word) {
+                schedule[word] = try declared(value, field)
             } else if !word.hasPrefix("x-") {
-                throw refusal(
-                    key, "unknown key \(word)",
-                    remedy: StackHint.forKey(word, known: ["stack"] + StackKind.allCases.map(\.rawValue)))
+                let known: [String] = ["stack"] + StackKind.allCases.map(\.rawValue) + StackField.ofStacks.map(\.name)
+                throw refusal(key, "unknown key \(word)", remedy: StackHint.forKey(word, known: known))
             }
         }
         guard let name else {
             throw refusal(root, "the stack has no name", remedy: "write stack: NAME as the first line")
         }
         let order = StackKind.allCases.flatMap { kind in resources.filter { $0.kind == kind } }
-        return Stack(name: name, resources: try ordered(order, machines))
+        let whole: [StackResource] = schedule.isEmpty ? [] : [StackResource(.stack, name, schedule)]
+        return Stack(name: name, resources: try ordered(order, machines) + whole)
     }
 
     /// Where a machine is written.
@@ -107,15 +110,7 @@ package struct StackFile {
                     key, "unknown \(singular) key \(word)",
                     remedy: StackHint.forKey(word, known: kind.fields.map(\.name)))
             }
-            if value.tag.description == "!reset" {
-                guard let reset = field.reset else {
-                    throw refusal(value, "\(word) cannot be reset", remedy: "write the value that it is to have")
-                }
-                fields[word] = reset
-                continue
-            }
-            if value.isNothing || (value.scalar?.string == "" && word != "entrypoint") { continue }
-            fields[word] = try self.value(value, field)
+            fields[word] = try declared(value, field)
         }
         for field in kind.fields where field.isRequired && fields[field.name] == nil {
             throw refusal(
@@ -149,6 +144,18 @@ package struct StackFile {
             )
         }
         return StackResource(kind, name, fields)
+    }
+
+    /// Nil if the key is empty, which is the same as missing.
+    private func declared(_ node: Yams.Node, _ field: StackField) throws(CoveyError) -> StackValue? {
+        if node.tag.description == "!reset" {
+            guard let reset = field.reset else {
+                throw refusal(node, "\(field.name) cannot be reset", remedy: "write the value that it is to have")
+            }
+            return reset
+        }
+        if node.isNothing || (node.scalar?.string == "" && field.name != "entrypoint") { return nil }
+        return try value(node, field)
     }
 
     private func value(_ node: Yams.Node, _ field: StackField) throws(CoveyError) -> StackValue {
@@ -213,7 +220,7 @@ package struct StackFile {
 
     /// A list, a single item, or a map of names without values.
     private func list(_ node: Yams.Node, _ field: StackField) throws(CoveyError) -> [String] {
-        if field.isCommand, node.sequence == nil {
+        if field.hasWords, node.sequence == nil {
             guard let text = node.scalar?.string, let words = CommandWords.split(text) else {
                 throw refusal(
                     node, "\(field.name) is not a plain command: it has shell syntax or an unclosed quote",
@@ -257,7 +264,7 @@ package struct StackFile {
         if let hint = StackHint.forValue(text, of: field) {
             throw refusal(node, "\"\(text)\" is not valid for \(field.name)", remedy: hint)
         }
-        guard !text.isEmpty || field.isCommand, let texts = field.canonical(text) ?? field.canonical(text.lowercased())
+        guard !text.isEmpty || field.hasWords, let texts = field.canonical(text) ?? field.canonical(text.lowercased())
         else { throw wrong(node, field) }
         return texts
     }

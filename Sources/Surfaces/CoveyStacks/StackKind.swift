@@ -3,6 +3,11 @@ package import CoveyModel
 /// What a stack may hold, in the order in which it is made.
 package enum StackKind: String, CaseIterable, Sendable {
     case networks, volumes, images, machines, services
+    /// The stack itself, whose keys are at the top level of its file.
+    case stack
+
+    /// The kinds that have a section in a file.
+    package static let allCases: [StackKind] = [.networks, .volumes, .images, .machines, .services]
 
     /// One of them, as errors and plans say.
     package var singular: String {
@@ -12,6 +17,7 @@ package enum StackKind: String, CaseIterable, Sendable {
         case .images: "image"
         case .machines: "machine"
         case .services: "service"
+        case .stack: "stack"
         }
     }
 
@@ -23,6 +29,7 @@ package enum StackKind: String, CaseIterable, Sendable {
         case .images: StackField.ofImages
         case .machines: StackField.ofMachines
         case .services: StackField.ofServices
+        case .stack: StackField.ofStacks
         }
     }
 

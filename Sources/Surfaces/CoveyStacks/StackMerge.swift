@@ -33,6 +33,7 @@ struct StackMerge {
         if declared.kind.isWorkload { wanted.fields.merge(health) { own, _ in own } }
         // A plan hides the values that have come from an env file.
         if last?["envFile"] != nil, declared.fields["envFile"] == nil { wanted.fields["envFile"] = .list([]) }
+        wanted.settleSchedule(declared: declared, existing: existing)
         return wanted
     }
 

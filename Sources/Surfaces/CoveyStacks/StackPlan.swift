@@ -4,6 +4,8 @@ package import CoveyModel
 package struct StackPlan: Hashable, Sendable {
     /// What is done, in this order.
     package var steps: [StackStep]
+    /// Whether the stack has a service once the plan is done.
+    package let leavesServices: Bool
     /// What was last applied, to the resources that still exist.
     private let last: AppliedValues
 
@@ -22,7 +24,8 @@ package struct StackPlan: Hashable, Sendable {
     }
 
     /// Plans. Errors: ``ErrorCode/conflict`` for what another stack made, for what cannot be changed where nothing may
-    /// be replaced, and for what cannot be removed; ``ErrorCode/invalid`` for a disk or volume that would shrink;
+    /// be replaced, and for what cannot be removed; ``ErrorCode/invalid`` for a disk or volume that would shrink,
+    /// and for a backup schedule that is incomplete or has wrong names;
     /// ``ErrorCode/notFound`` for a service's lost volume, which would be created empty.
     package init(
         _ stack: Stack, there: [StackResource], applied: AppliedStack = AppliedStack(),
@@ -30,7 +33,7 @@ package struct StackPlan: Hashable, Sendable {
     ) throws(CoveyError) {
         let planner = StackPlanner(stack, there: there, applied: applied, replaces: permissions.replaces)
         var steps: [StackStep] = []
-        for declared in stack.resources { steps.append(try planner.step(for: declared)) }
+        for declared in stack.resources where declared.kind != .stack { steps.append(try planner.step(for: declared)) }
         if permissions.prunes {
             let declared = Set(stack.resources.map(\.id))
             for kind in StackKind.allCases.reversed() where kind != .images && kind != .volumes {
@@ -41,8 +44,13 @@ package struct StackPlan: Hashable, Sendable {
                 }
             }
         }
+        // The stack's schedule comes last, since it needs the members.
+        if let whole = stack.schedule(after: applied.values) { steps.append(try planner.step(for: whole)) }
+        let schedules: StackSchedules = StackSchedules(stack, there: there, steps: steps)
+        steps = try schedules.checked()
+        leavesServices = schedules.membersAfter.contains { $0.kind == .services }
         self.steps = try StackOrder(stack, there: there, isCluster: applied.isCluster).arrange(steps)
-        let present = Set(there.map(\.id))
+        let present = Set(there.map(\.id) + [StackResource(.stack, stack.name).id])
         var last = applied.values
         last.resources = last.resources.filter { present.contains($0.key) }
         self.last = last
@@ -59,7 +67,8 @@ package struct StackPlan: Hashable, Sendable {
         for step in steps where !step.isPartial {
             let id = step.resource.id
             if step.action == .keep || isDone(step) {
-                values.resources[id] = step.action == .remove ? nil : step.applied
+                let isGone: Bool = step.action == .remove || step.resource.kind == .stack && step.applied.isEmpty
+                values.resources[id] = isGone ? nil : step.applied
             } else if step.action != .remove {
                 var keys = step.applied.merging(values.resources[id] ?? [:]) { Set($0 + $1).sorted() }
                 if step.restarts { keys[StackMerge.Mark.restart] = [] }

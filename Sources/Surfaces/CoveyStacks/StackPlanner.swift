@@ -26,7 +26,9 @@ struct StackPlanner {
     /// Errors: as those of a plan.
     func step(for resource: StackResource) throws(CoveyError) -> StackStep {
         var step: StackStep
-        if var existing = there[resource.id] {
+        // A stack is never created by a step of its own.
+        let blank: StackResource? = resource.kind == .stack ? StackResource(.stack, resource.name) : nil
+        if var existing = there[resource.id] ?? blank {
             if let other = existing.stack, other != stack {
                 throw CoveyError(
                     .conflict, "\(resource.kind.singular) \(resource.name) belongs to the stack \(other)",
@@ -92,7 +94,9 @@ struct StackPlanner {
         let wanted = merge.wanted
         // A count that the file has lost has no default to return to.
         let lacksCount = last?["backupKeep"] != nil && resource.fields["backupEvery"] != nil
-        try (lacksCount ? wanted : wanted.keepingSchedule(of: existing)).checkSchedule()
+        var scheduled: StackResource = wanted.keepingSchedule(of: existing)
+        if lacksCount { scheduled.fields["backupKeep"] = wanted.fields["backupKeep"] }
+        try scheduled.checkSchedule()
         var differences = merge.differences(of: wanted, hasNewImage: hasNewImage)
         let isReplaced = try requiresReplacement(wanted, existing, differences)
         var keys: [String] = []

@@ -80,11 +80,28 @@ extension StackResource {
         show(service.spec.backups)
     }
 
+    /// The schedule of a whole stack, as its file would declare it.
+    package init(_ summary: StackSummary) {
+        self.init(.stack, summary.name, stack: summary.name)
+        show(summary.backups)
+    }
+
     private mutating func show(_ schedule: BackupSchedule?) {
         guard let schedule else { return }
+        let scope: BackupScope = schedule.scope
         fields["backupEvery"] = .text(schedule.every.text)
         fields["backupKeep"] = .number(Int64(schedule.keep))
         fields["backupStore"] = .text(schedule.store)
+        if let count = schedule.keepDaily { fields["backupKeepDaily"] = .number(Int64(count)) }
+        if let count = schedule.keepWeekly { fields["backupKeepWeekly"] = .number(Int64(count)) }
+        if !scope.include.isEmpty { fields["backupInclude"] = .list(scope.include.sorted()) }
+        if !scope.exclude.isEmpty { fields["backupExclude"] = .list(scope.exclude.sorted()) }
+        backupNeedsNames = scope.needsNames
+        guard let drill = schedule.drill else { return }
+        fields["backupVerifyEvery"] = .text(drill.every.text)
+        guard let check = drill.check else { return }
+        fields["backupVerifyCommand"] = .list(check.command)
+        if !check.member.isEmpty { fields["backupVerifyIn"] = .text(check.member) }
     }
 
     private static func unsaid(_ spec: MachineSpec) -> [String] {

@@ -10,6 +10,7 @@ package enum StackSchema {
                 "description": .string("Name of the stack, stored on its resources in the label \(Stack.label)."),
             ])
         ]
+        for field in StackKind.stack.fields { properties[field.name] = property(field) }
         for kind in StackKind.allCases {
             properties[kind.rawValue] = .object([
                 "type": types("object"),

@@ -40,6 +40,8 @@ package struct StackStep: Hashable, Sendable {
     package var awaited: [String: [String]] = [:]
     /// What stays although the file lacks it, since it is not known whether an earlier file had it.
     package var unlisted: [String: StackValue] = [:]
+    /// What its backups can hold of the host once the plan is done.
+    var shares: [SharedFolder] = []
     /// What is stored once it is done.
     var applied = AppliedValues.Keys()
 }

@@ -10,7 +10,7 @@ extension Stack {
         var notes: [String] = []
         let machines = resources.filter(\.kind.isWorkload)
         let images = Set(machines.compactMap { $0.fields["image"]?.shown })
-        for kind in StackKind.allCases {
+        for kind in StackKind.allCases + [.stack] {
             for var resource in resources where resource.kind == kind {
                 switch kind {
                 case .networks: if resource.name == defaultNetwork { continue }
@@ -28,7 +28,11 @@ extension Stack {
                         let what = resource.unsaid.joined(separator: ", ")
                         notes.append("vm \(resource.name) has settings that cannot be exported: \(what)")
                     }
-                case .volumes: break
+                case .volumes, .stack: break
+                }
+                // A file names directories, and no members that are gone.
+                if case .list(let names)? = resource.fields["backupExclude"] {
+                    resource.fields["backupExclude"] = .list(names.filter { $0.hasPrefix("/") })
                 }
                 resource.dropEmpty()
                 kept.append(resource)
@@ -43,8 +47,9 @@ extension Stack {
     /// The file that says it.
     package func text() throws(CoveyError) -> String {
         var pairs: [(Yams.Node, Yams.Node)] = [(Yams.Node("stack"), Yams.Node(name))]
+        for whole in resources where whole.kind == .stack { pairs += Self.pairs(whole) }
         for kind in StackKind.allCases {
-            let those = resources.filter { $0.kind == kind }.map { (Self.scalar($0.name), Self.node($0)) }
+            let those = resources.filter { $0.kind == kind }.map { (Self.scalar($0.name), Yams.Node(Self.pairs($0))) }
             if !those.isEmpty { pairs.append((Yams.Node(kind.rawValue), Yams.Node(those))) }
         }
         do { return try Yams.serialize(node: Yams.Node(pairs), width: -1, allowUnicode: true) } catch {
@@ -52,11 +57,10 @@ extension Stack {
         }
     }
 
-    private static func node(_ resource: StackResource) -> Yams.Node {
-        let pairs = resource.kind.fields.compactMap { field in
+    private static func pairs(_ resource: StackResource) -> [(Yams.Node, Yams.Node)] {
+        resource.kind.fields.compactMap { field in
             resource.fields[field.name].map { (Yams.Node(field.name), node($0)) }
         }
-        return Yams.Node(pairs)
     }
 
     private static func node(_ value: StackValue) -> Yams.Node {

@@ -3,6 +3,11 @@ internal import CoveyModel
 internal import CoveyStacks
 
 extension CoveyClient {
+    /// Nil if the stack has neither a member nor a schedule.
+    func stackSummary(_ name: String) async throws -> StackSummary? {
+        try await stacks.list().first { $0.name == name }
+    }
+
     /// Everything that exists, as a stack would declare it.
     func stackResources() async throws -> [StackResource] {
         let networks = try await networks.list().filter { !$0.spec.deleting }

@@ -4,7 +4,7 @@ internal import CoveyStacks
 
 /// Carries a plan out, step by step; what is done when a step fails stays done, and the next run goes on from there.
 struct StackApplication: Sendable {
-    let stack: String
+    let file: Stack
     let client: CoveyClient
     let quiet: Bool
     let plan: StackPlan
@@ -13,8 +13,10 @@ struct StackApplication: Sendable {
     /// The ids of what the plan creates, which the daemon does not know in a dry run.
     private let planned: Set<String>
 
-    init(stack: String, client: CoveyClient, quiet: Bool, plan: StackPlan, discards: Bool) {
-        self.stack = stack
+    var stack: String { file.name }
+
+    init(file: Stack, client: CoveyClient, quiet: Bool, plan: StackPlan, discards: Bool) {
+        self.file = file
         self.client = client
         self.quiet = quiet
         self.plan = plan
@@ -104,7 +106,9 @@ struct StackApplication: Sendable {
                     discards: discards, dryRun: false)
                 try await CreateWait(goal: .ready, limit: nil, quiet: quiet).wait(client, made)
             }
-            if step.action != .create, let scheduled = step.newSchedule { try await setSchedule(of: scheduled) }
+            if step.action != .create, let scheduled = step.newSchedule {
+                try await setSchedule(of: scheduled, isNew: false)
+            }
         } catch let error as CoveyError {
             throw error.with(context: step.subject)
         }
@@ -146,6 +150,7 @@ struct StackApplication: Sendable {
                 resource.name, size: size, format: resource.flag("raw") == true ? .raw : .ext4,
                 labels: resource.labels(stack), on: node(ofVolume: resource.name))
             try await client.finishShowing(asked.operation, quiet: quiet)
+        case .stack: break
         case .images: try await makeImage(resource)
         case .services: try await createService(resource)
         case .machines:
@@ -200,6 +205,8 @@ struct StackApplication: Sendable {
     private func change(_ step: StackStep) async throws {
         let resource = step.resource
         switch resource.kind {
+        // Its schedule is checked against its members, and its first backup begins at once.
+        case .stack: try await declare()
         case .machines: try await changeMachine(step)
         case .networks: _ = try await client.networks.update(resource.name, step.networkChange)
         case .volumes:
@@ -253,7 +260,7 @@ struct StackApplication: Sendable {
             try await client.finishShowing(asked.operation, quiet: quiet)
         case .services:
             try await ServiceWait(client: client, quiet: true).wait(for: client.services.delete(resource.name))
-        case .volumes, .images: return
+        case .volumes, .images, .stack: return
         }
     }
 }

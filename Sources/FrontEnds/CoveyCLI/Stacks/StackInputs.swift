@@ -26,6 +26,10 @@ struct StackInputs: Sendable {
             }
             resource.fields["sshKeys"] = .list(keys.sorted())
         }
+        for key in ["backupInclude", "backupExclude"] {
+            guard let names = declared.list(key) else { continue }
+            resource.fields[key] = .list(Set(names.map { path($0).absolutePath }).sorted())
+        }
         // An item starts with its host path.
         resource.fields["files"] = declared.list("files").map { .list($0.map(path)) }
         if let file = declared.userData { resource.fields["userData"] = .text(path(file)) }

@@ -22,10 +22,11 @@ struct StackRehearsal: Sendable {
         guard !plan.isDone else { return }
         var problems: [CoveyError] = []
         var mayFreeRoom = false
-        let lastToStart = plan.steps.lastIndex { $0.action != .remove && $0.action != .keep } ?? 0
+        let lastToStart =
+            plan.steps.lastIndex { $0.action != .remove && $0.action != .keep && $0.resource.kind != .stack } ?? 0
         for (index, step) in plan.steps.enumerated() where step.action != .keep {
             do {
-                if let scheduled = step.newSchedule { try await application.requireStore(of: scheduled) }
+                try await application.checkStore(of: step)
                 try await check(step, at: index, precedesOthers: index < lastToStart)
             } catch let error as CoveyError where error.code != .unavailable && error.code != .cancelled {
                 // The daemon checks such a step against what is in use now. The joint check knows what is freed.
@@ -37,7 +38,7 @@ struct StackRehearsal: Sendable {
             }
             if step.mayFreeRoom { mayFreeRoom = true }
         }
-        for permission in Set(plan.steps.flatMap(\.otherPermissions)).sorted()
+        for permission in Set(plan.steps.flatMap(\.otherPermissions) + drillPermissions).sorted()
         where try await !client.access.can(permission) {
             problems.append(
                 CoveyError(.denied, "the plan needs the permission \(permission)", remedy: "use a role that has it"))
@@ -50,6 +51,13 @@ struct StackRehearsal: Sendable {
         if let error = CoveyError(listing: problems) { throw error }
     }
 
+    /// A schedule of drills needs what one drill does.
+    private var drillPermissions: [String] {
+        guard plan.steps.contains(where: \.setsDrills) else { return [] }
+        return ["backup:use", "vm:create", "image:create", "volume:create", "network:create"]
+            + (plan.leavesServices ? ["service:create"] : [])
+    }
+
     private mutating func check(_ step: StackStep, at index: Int, precedesOthers: Bool) async throws {
         let resource = step.resource
         let stack = application.stack
@@ -57,6 +65,7 @@ struct StackRehearsal: Sendable {
         case (_, .remove):
             calls.deletedKinds.insert(resource.kind == .machines ? "vm" : resource.kind.singular)
             if precedesOthers, resource.kind != .networks { note(step, specs: []) }
+        case (.stack, _): break
         case (.networks, .create): calls.networks.append(resource.networkRequest(stack: stack))
         case (.networks, _): calls.networkChanges.append((resource.name, step.networkChange))
         case (.volumes, _):
@@ -115,7 +124,7 @@ struct StackRehearsal: Sendable {
             let service: ReplicatedService = try await client.services.get(resource.name)
             spec = service.spec.current.machine
             count = resource.number("replicas") ?? service.spec.replicas
-        case .networks, .volumes, .images: return
+        case .networks, .volumes, .images, .stack: return
         }
         for difference in step.differences {
             let text: String = difference.to.shown

@@ -41,10 +41,10 @@ struct StackRun: Sendable {
         }
         do { try await carryOut(plan) } catch {
             // What it has created must be backed up in the right order too. The first failure is the one to report.
-            try? await application(plan).declare(file)
+            try? await application(plan).declare()
             throw error
         }
-        try await application(plan).declare(file)
+        try await application(plan).declare()
     }
 
     private mutating func carryOut(_ first: StackPlan) async throws {
@@ -75,7 +75,7 @@ struct StackRun: Sendable {
         var state = try await client.stacks.applied(file.name, filesOf: workloadsWithFiles)
         state.values = plan.applied { _ in false }.withoutRestarts
         return try StackPlan(
-            file, there: try await client.stackResources(), applied: state,
+            file, there: try await existing(after: state.values), applied: state,
             .init(prunes: permissions.prunes, replaces: true))
     }
 
@@ -93,10 +93,20 @@ struct StackRun: Sendable {
 
     private mutating func plan(_ permissions: StackPlan.Permissions) async throws -> StackPlan {
         applied = try await client.stacks.applied(file.name, filesOf: workloadsWithFiles)
-        let plan = try StackPlan(file, there: try await client.stackResources(), applied: applied, permissions)
+        let there: [StackResource] = try await existing(after: applied.values)
+        let plan = try StackPlan(file, there: there, applied: applied, permissions)
         try plan.applied { _ in false }.check()
         try StackDeclaration(file).check()
         return plan
+    }
+
+    /// Listing stacks needs more permissions, so the stack's schedule is read only if the plan has a step for it.
+    private func existing(after last: AppliedValues) async throws -> [StackResource] {
+        let resources: [StackResource] = try await client.stackResources()
+        guard file.schedule(after: last) != nil, let summary = try await client.stackSummary(file.name) else {
+            return resources
+        }
+        return resources + [StackResource(summary)]
     }
 
     private func checked(_ plan: StackPlan) async throws -> StackPlan {
@@ -117,6 +127,6 @@ struct StackRun: Sendable {
     }
 
     private func application(_ plan: StackPlan) -> StackApplication {
-        StackApplication(stack: file.name, client: client, quiet: quiet, plan: plan, discards: discards)
+        StackApplication(file: file, client: client, quiet: quiet, plan: plan, discards: discards)
     }
 }

@@ -33,6 +33,11 @@ extension StackService {
         // The next apply resets what is stored here, with the rights of whoever runs it.
         for (name, keys) in new.resources where keys != old.resources[name] {
             let kind = AppliedValues.kind(of: name)
+            if kind == "stack" {
+                for permission in [Permission(.backup, .create), Permission(.backup, .delete)] {
+                    try Caller.acting.require(permission, in: tenant, for: "declaring the schedule of \(request.name)")
+                }
+            }
             guard
                 let resource = [("networks", Permission.Kind.network), ("services", .service)].first(where: {
                     $0.0 == kind

@@ -26,11 +26,18 @@ struct ExportCommand: Verb {
         try Names.checkLabel(chosen, kind: "stack")
         return try await global.connect { client in
             let all = try await client.stackResources()
-            let resources = all.filter { stack == nil || $0.stack == stack || $0.kind == .images }
+            var resources: [StackResource] = all.filter { stack == nil || $0.stack == stack || $0.kind == .images }
             guard stack == nil || resources.contains(where: { $0.kind != .images }) else {
                 throw CoveyError(
                     .notFound, "stack \(stack ?? "") does not exist",
                     remedy: "list a stack's VMs with covey vm ls -l \(Stack.label)=NAME")
+            }
+            do {
+                if let stack, let summary = try await client.stackSummary(stack), summary.backups != nil {
+                    resources.append(StackResource(summary))
+                }
+            } catch let error as CoveyError where error.code == .denied {
+                Standard.error("note: the stack's backup schedule is left out: \(error.message)\n")
             }
             let (made, notes) = Stack.exported(chosen, resources)
             Standard.output(try made.text())
