@@ -87,7 +87,9 @@ extension HistoryTests {
             let copy = try await scenario.attempt(
                 "backup restore --stack shop --as old --at \(first.takenAt)")
             #expect(
-                copy.code == 0 && copy.error.contains("schedules are off") && copy.error.contains("30000"), "\(copy)")
+                copy.code == 0 && copy.error.contains("schedules are off") && copy.error.contains("no outbound"),
+                "\(copy)")
+            #expect(try await scenario.machine("old-app").spec.clusterPorts.isEmpty)
             try await scenario.expectAll("one", prefix: "old-")
             #expect(
                 try await scenario.machine("old-db").spec.networks.map { [$0.network] + $0.aliases } == [
@@ -120,7 +122,7 @@ extension HistoryTests {
             .compactMap(\.status.startedAt)
             #expect(starts.count == 3 && starts == starts.sorted())
 
-            // The last scheduled backup of the former volumes stays, and so does the manual one.
+            // It has a series of its own, so the former backups stay.
             var seen: Set<BackupID> = []
             for _ in 0..<3 {
                 try await scenario.until("another backup") { _ in
@@ -130,7 +132,7 @@ extension HistoryTests {
             }
             let kept = try await scenario.backups("--stack shop")
             #expect(kept.map(\.scheduled) == [true, false, true, true])
-            #expect(Set(kept.map(\.stack?.series)).count == 1)
+            #expect(Set(kept.map(\.stack?.series)).count == 2 && kept.last?.stack?.lineage?.parent == kept[1].id)
             #expect(try await scenario.backups("db").count == kept.count)
         }
     }
@@ -182,7 +184,9 @@ extension HistoryTests {
                 // If c has led it, the manifest may have been its last write.
                 let added = try await scenario.backups().filter { !before.contains($0.id) }
                 #expect(reply.code != nil && (reply.code != 0 || added.count == 1), "\(reply)")
-                for backup in added { try await scenario.covey("backup verify \(backup.id)") }
+                for backup in added {
+                    try await scenario.covey("backup verify \(backup.id)", exits: backup.lacks.isEmpty ? 0 : 1)
+                }
                 if reply.code != 0 {
                     failures += 1
                     #expect(try await scenario.stack("shop").warning != nil)

@@ -146,6 +146,7 @@ struct SimulatedDaemon: Sendable {
                 version: CoveyVersion.current, commit: nil, instance: "\(node.instance)", root: node.root),
             limits: MachineLimits(cpus: 8, memory: .gibibytes(8)))
         settings.secretKeys = secretKeys
+        settings.drillSettling = .milliseconds(200)
         return try APIServer(
             settings: settings, repositories: repositories, gateway: gateway, ids: IdentifierSource(time: clock.now),
             cluster: isMember ? Membership(identity: node.identity, etcd: node.etcd) : nil, peers: peers, logger: logger

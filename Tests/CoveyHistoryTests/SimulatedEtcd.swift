@@ -9,12 +9,17 @@ import Synchronization
 final class SimulatedEtcd: Sendable {
     let clock = ManualClock()
     private let leaseClock = ManualClock()
-    private let base = Timestamp(milliseconds: Int64(Date().timeIntervalSince1970 * 1000))
+    private let base: Timestamp
     private let current = Mutex<(store: MemoryStore, expiry: Task<Void, any Error>)?>(nil)
     /// Whether each member reaches the others.
     let votes = Mutex<[String: Bool]>([:])
     /// Writes of the keys that contain this text fail for lack of space.
     let fullFor = Mutex<String?>(nil)
+
+    /// - Parameter start: Nil is the real time.
+    init(at start: Timestamp? = nil) {
+        base = start ?? Timestamp(milliseconds: Int64(Date().timeIntervalSince1970 * 1000))
+    }
 
     var now: Timestamp { base.advanced(by: clock.now.offset) }
     var hasQuorum: Bool { votes.withLock { $0.values.count(where: \.self) * 2 > $0.count } }

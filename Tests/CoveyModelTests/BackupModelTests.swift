@@ -87,11 +87,14 @@ import Testing
         }
         let own = [backup(1), backup(2), backup(3), backup(4)]
         let all = own + [backup(0, scheduled: false), backup(0, of: Self.ids.next())]
-        #expect(schedule.expired(among: all, after: own[3]) == [own[0].id, own[1].id])
+        func expired(after newest: Backup) -> [BackupID] {
+            schedule.retention.expired(in: newest.series(among: all), after: newest)
+        }
+        #expect(expired(after: own[3]) == [own[0].id, own[1].id])
         // The clock was set back.
-        #expect(schedule.expired(among: all, after: own[0]) == [own[1].id, own[2].id])
+        #expect(expired(after: own[0]) == [own[1].id, own[2].id])
         schedule.retainsBefore = time(2)
-        #expect(schedule.expired(among: all, after: own[3]) == [own[1].id])
+        #expect(expired(after: own[3]) == [own[1].id])
     }
 
     @Test("a backup is due after one interval, retried after five minutes, and overdue after two intervals")

@@ -32,9 +32,11 @@ struct ResticTests {
             architecture: .amd64,
             machine: VirtualMachine(metadata: metadata, spec: MachineSpec(image: "i"), status: MachineStatus()),
             configuration: ImageConfiguration(), kernelDigest: "d", networks: [])
-        let backup = Backup(
+        var backup = Backup(
             id: Self.ids.next(), store: "s", vm: "db", vmID: metadata.id, tenant: "t",
             takenAt: Timestamp(milliseconds: 5), size: ByteCount(3), scheduled: true)
+        backup.holds = [BackupItem(.directory, "/srv/a, b: é", id: "node")]
+        backup.lacks = [BackupItem(.directory, "/", reason: "it is the root, so it needs --include")]
         return (backup, manifest)
     }
 
@@ -94,6 +96,35 @@ struct ResticTests {
                 try await restic.read(listed, from: store) { while try readSome($0)?.isEmpty == false {} }
             }
             #expect(damaged?.code == .corrupt, "\(damaged as Any)")
+        }
+    }
+
+    @Test("a read that meets a deletion is repeated, and a backup that has gone is not a damaged one")
+    func duringRetention() async throws {
+        try await withDirectory { directory in
+            let restic = Restic(scratch: "\(directory)/scratch")
+            let store = try access("\(directory)/store")
+            _ = try await restic.prepare(store)
+            let (backup, manifest) = try backup()
+            try await restic.write(backup, to: store, manifest: manifest)
+            let stored = try #require(try await restic.list(store).backups.first)
+            // Only the repeat takes a lock, and so makes this directory again. The index is back then.
+            try removeTree("\(directory)/store/locks")
+            let aside = try #require(try moveAside("\(directory)/store/index"))
+            try makeFolder("\(directory)/store/index")
+            async let read = restic.manifest(BackupManifest.self, of: stored, in: store)
+            for _ in 0..<60_000 where !fileExists("\(directory)/store/locks") {
+                try await Task.sleep(for: .milliseconds(5))
+            }
+            for name in try listFolder(aside) {
+                try writeFileAtomically("\(directory)/store/index/\(name)", try readFile("\(aside)/\(name)"))
+            }
+            #expect(try await read == manifest)
+
+            try await restic.remove([stored], from: store)
+            await #expect(throws: CoveyError.deletedMeanwhile(backup.id)) {
+                try await restic.manifest(BackupManifest.self, of: stored, in: store)
+            }
         }
     }
 

@@ -35,6 +35,12 @@ tests:
         values: 0x60 1x60
       - series: covey_stack_backup_failed{job="covey",instance="a",tenant="default",stack="shop"}
         values: 0x60 1x60
+      - series: covey_stack_incomplete{job="covey",instance="a",tenant="default",stack="shop"}
+        values: 0x60 1x60
+      - series: covey_stack_drill_failed{job="covey",instance="a",tenant="default",stack="shop"}
+        values: 0x60 1x60
+      - series: covey_stack_drill_overdue{job="covey",instance="a",tenant="default",stack="shop"}
+        values: 0x60 1x60
       - series: covey_stack_backup_overdue{job="covey",instance="a",tenant="default",stack="shop"}
         values: 0x60 1x60
       - series: covey_backup_overdue{job="covey",instance="a",tenant="default",vm="db"}
@@ -78,6 +84,9 @@ tests:
           - {labels: '{alertname="CoveyVolumeUnprotected"}', value: 1}
           - {labels: '{alertname="CoveyVolumeBackupOverdue"}', value: 1}
           - {labels: '{alertname="CoveyStackBackupFailed"}', value: 1}
+          - {labels: '{alertname="CoveyStackIncomplete"}', value: 1}
+          - {labels: '{alertname="CoveyStackDrillFailed"}', value: 1}
+          - {labels: '{alertname="CoveyStackDrillOverdue"}', value: 1}
           - {labels: '{alertname="CoveyStackBackupOverdue"}', value: 1}
           - {labels: '{alertname="CoveyQuotaAlmostUsed"}', value: 1}
           - {labels: '{alertname="CoveyTaskAttemptsLost"}', value: 1}

@@ -74,7 +74,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: The last backup of {{ $labels.tenant }}/{{ $labels.vm }} failed. See covey vm inspect.
+          summary: The last backup of {{ $labels.tenant }}/{{ $labels.vm }} failed or is incomplete. See covey vm inspect.
       - alert: CoveyBackupOverdue
         expr: max by (job, tenant, vm) (covey_backup_overdue) == 1
         for: 5m
@@ -98,7 +98,24 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: The last backup of the stack {{ $labels.tenant }}/{{ $labels.stack }} failed. See covey stack ls.
+          summary: The last backup of the stack {{ $labels.tenant }}/{{ $labels.stack }} failed or is incomplete. See covey stack ls.
+      - alert: CoveyStackIncomplete
+        expr: max by (job, tenant, stack) (covey_stack_incomplete) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The stack {{ $labels.tenant }}/{{ $labels.stack }} lacks a member or a volume. See covey stack ls.
+      - alert: CoveyStackDrillFailed
+        expr: max by (job, tenant, stack) (covey_stack_drill_failed) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The last drill of the stack {{ $labels.tenant }}/{{ $labels.stack }} failed. See covey stack ls.
+      - alert: CoveyStackDrillOverdue
+        expr: max by (job, tenant, stack) (covey_stack_drill_overdue) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: No drill of the stack {{ $labels.tenant }}/{{ $labels.stack }} has passed for two intervals. See covey stack ls.
       - alert: CoveyStackBackupOverdue
         expr: max by (job, tenant, stack) (covey_stack_backup_overdue) == 1
         for: 5m

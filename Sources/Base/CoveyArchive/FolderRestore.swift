@@ -12,14 +12,7 @@ package struct FolderRestore {
 
     private let target: String
 
-    package init(to path: String) {
-        guard let real = realpath(path, nil) else {
-            target = path
-            return
-        }
-        target = String(cString: real)
-        free(real)
-    }
+    package init(to path: String) { target = Self.resolved(path) }
 
     /// What is at its place.
     package func examine() throws -> DirectoryState {
@@ -28,16 +21,17 @@ package struct FolderRestore {
             guard errno == ENOENT else { throw problem("reading", Array(target.utf8)) }
             var parent: String = parentFolder(target)
             while !fileExists(parent), parent != "/" { parent = parentFolder(parent) }
-            return DirectoryState(.missing, isWritable: Self.mayWrite(parent), isMovable: false)
+            return DirectoryState(.missing, at: target, isWritable: Self.mayWrite(parent), isMovable: false)
         }
         let isMovable: Bool = canStageBeside
         guard facts.st_mode & S_IFMT == S_IFDIR else {
-            return DirectoryState(.file, isWritable: isMovable, isMovable: isMovable)
+            return DirectoryState(.file, at: target, isWritable: isMovable, isMovable: isMovable)
         }
         let isEmpty: Bool = try Set(children(of: target)).isSubset(
             of: [Self.staging, "lost+found"].map { Array($0.utf8) })
         return DirectoryState(
-            isEmpty ? .empty : .occupied, isWritable: isMovable || Self.mayWrite(target), isMovable: isMovable)
+            isEmpty ? .empty : .occupied, at: target, isWritable: isMovable || Self.mayWrite(target),
+            isMovable: isMovable)
     }
 
     /// Returns where what was there is now; nil if nothing was.
@@ -59,8 +53,14 @@ package struct FolderRestore {
         try removeTree(stage)
         guard mkdir(stage, 0o700) == 0 else { throw problem("creating", Array(stage.utf8)) }
         do {
-            let root: TarEntry? = try fill(stage, from: archive, exists)
-            if !isFile, let root { try dress(isInside ? target : stage, like: root) }
+            try Self.pinning(stage) { pinned in
+                guard let root = try fill(pinned, from: archive, isFile: isFile, exists) else { return }
+                if isInside {
+                    try Self.pinning(target) { try dress($0, like: root) }
+                } else {
+                    try dress(pinned, like: root)
+                }
+            }
             let aside: String? = isFree ? nil : try moveAside(target)
             try place(stage, isFile: isFile, isInside: isInside)
             try syncFolder(isInside ? target : parentFolder(target))
@@ -72,13 +72,17 @@ package struct FolderRestore {
     }
 
     /// Returns the entry of the directory itself.
-    private func fill(_ stage: String, from archive: Int32, _ exists: @escaping (UInt32, Bool) -> Bool) throws
+    private func fill(_ stage: String, from archive: Int32, isFile: Bool, _ exists: @escaping (UInt32, Bool) -> Bool)
+        throws
         -> TarEntry?
     {
         var root: TarEntry?
         let unpacker: Unpacker = Unpacker(Unpacker.Options(isExact: true, isPlainArchive: true), from: archive)
         unpacker.syncs = true
         unpacker.onEntry = { entry, parts in
+            guard !isFile || entry.kind == .file && parts.count == 1 else {
+                throw CoveyError(.corrupt, "the archive of a file has something else")
+            }
             entry.user = try Self.owner(entry.user, exists: exists(entry.user, false))
             entry.group = try Self.owner(entry.group, exists: exists(entry.group, true))
             // Nothing in it may run with the rights of its owner.
@@ -144,6 +148,29 @@ package struct FolderRestore {
         guard opened >= 0 else { throw problem("reading", Array(folder.utf8)) }
         defer { close(opened) }
         return try names(in: opened, Array(folder.utf8))
+    }
+
+    /// Without the symbolic links in the part of it that exists.
+    private static func resolved(_ path: String) -> String {
+        guard let real = realpath(path, nil) else {
+            guard let name = path.split(separator: "/").last else { return path }
+            let parent: String = resolved(parentFolder(path))
+            return "\(parent == "/" ? "" : parent)/\(name)"
+        }
+        defer { free(real) }
+        return String(cString: real)
+    }
+
+    /// A path that keeps leading to a directory, whatever another user does to its name, while `body` runs.
+    private static func pinning<T>(_ folder: String, _ body: (String) throws -> T) throws -> T {
+        let opened: Int32 = open(folder, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+        guard opened >= 0 else { throw problem("writing to", Array(folder.utf8)) }
+        defer { close(opened) }
+        let pinned: String = "/proc/self/fd/\(opened)"
+        do { return try body(pinned) } catch var error as CoveyError {
+            error.message = error.message.replacing(pinned, with: folder)
+            throw error
+        }
     }
 
     private static func mayWrite(_ folder: String) -> Bool { faccessat(AT_FDCWD, folder, W_OK | X_OK, AT_EACCESS) == 0 }

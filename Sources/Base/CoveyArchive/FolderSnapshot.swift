@@ -66,7 +66,7 @@ package final class FolderSnapshot {
 
     /// Returns the archive, as the parts of the file in their order.
     ///
-    /// - Parameter isFinal: Whether it is repeated if an entry goes or shrinks while it is read.
+    /// - Parameter isFinal: Whether it is repeated if an entry changes while it is read.
     package func pass(isFinal: Bool) throws -> [Range<Int64>] {
         for _ in 0..<(isFinal ? Self.mostAttempts : 1) {
             parts = []
@@ -78,7 +78,7 @@ package final class FolderSnapshot {
             if !isDisturbed { return parts }
         }
         guard isFinal else { return parts }
-        throw CoveyError(.conflict, "something else keeps removing or truncating its files")
+        throw CoveyError(.conflict, "something keeps changing it while its VMs are paused")
     }
 
     private func pack(to descriptor: Int32) throws -> Int64 {
@@ -110,19 +110,24 @@ package final class FolderSnapshot {
         return true
     }
 
+    /// Returns false if the file has changed while it was read.
+    ///
     /// - Parameter readAt: When the packer began to read it, in seconds since 1970.
-    func noteFile(_ name: [UInt8], _ facts: stat, in range: Range<Int64>, readAt: Int) {
+    func noteFile(_ name: [UInt8], _ facts: stat, _ after: stat, in range: Range<Int64>, readAt: Int) -> Bool {
+        guard Stamp(facts) == Stamp(after) else { return false }
         let isSettled: Bool = facts.st_ctim.tv_sec + Self.settlingSeconds < readAt
         records[name] = Record(
             stamp: isSettled ? Stamp(facts) : nil, range: (base + range.lowerBound)..<(base + range.upperBound))
+        return true
     }
 
-    /// An entry has gone or changed its kind while it was read.
+    /// An entry has gone or changed while it was read.
     func discard(_ range: Range<Int64>) {
         isDisturbed = true
         guard measured == nil else { return }
         keep(upTo: range.lowerBound)
         cursor = base + range.upperBound
+        if !range.isEmpty { _ = covey_punch_hole(output, base + range.lowerBound, Int64(range.count)) }
     }
 
     private func keep(upTo position: Int64) {

@@ -254,7 +254,11 @@ package final class Packer {
             stored += piece.length
         }
         try put([UInt8](repeating: 0, count: TarHeader.padding(after: stored)))
-        snapshot?.noteFile(entry.name, facts, in: start..<offset, readAt: readAt)
+        guard let snapshot else { return }
+        guard fstat(opened, &now) == 0, snapshot.noteFile(entry.name, facts, now, in: start..<offset, readAt: readAt)
+        else {
+            throw CoveyError(.conflict, "\(displayed(path)) changed while it was read")
+        }
     }
 
     /// A file whose length the kernel does not know before it is read.

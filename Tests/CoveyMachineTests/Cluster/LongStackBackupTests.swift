@@ -17,13 +17,30 @@ struct LongStackBackupTests {
         arguments: ["Killed.test_restore", "Killed.test_replacement"])
     func killed(scenario: String) async throws { try await run(scenario) }
 
-    private func run(_ scenario: String) async throws {
+    @Test("an ordinary user's PostgreSQL in a bind mount returns on a wiped host, as a copy, and in place")
+    func directories() async throws { try await run("Shop.test_host", of: "completeness") }
+
+    @Test("the same after the loss of a node before the last backup")
+    func lostNode() async throws { try await run("Shop.test_cluster", of: "completeness") }
+
+    @Test("a webhook hears of the drills of a database that does not start, and of a store with a missing pack")
+    func drills() async throws { try await run("Shop.test_drills", of: "completeness") }
+
+    @Test("a trial beside its original costs that no backup in ten periods, and reaches nothing")
+    func trial() async throws { try await run("Trial", of: "completeness") }
+
+    private func run(_ scenario: String, of file: String = "recovery") async throws {
         let software = try await SoftwareScope.root()
         let clients = try await DockerClients.prefix()
         let fixtures = ["Stack", "Compose"].contains(scenario) ? try await DockerClients.fixtures() : ""
+        // It mounts other files over the host's subordinate IDs.
+        let command = file == "recovery" ? ["python3"] : ["unshare", "--mount", "python3"]
         try await LocalCluster.with { cluster in
             let outcome = try await runProgram(
-                "python3", ["-B", "\(Programs.checkout)/Tests/CoveyMachineTests/Services/recovery.py", scenario],
+                command[0],
+                command.dropFirst() + [
+                    "-B", "\(Programs.checkout)/Tests/CoveyMachineTests/Services/\(file).py", scenario,
+                ],
                 environment: [
                     "COVEY": cluster.programs.covey, "CLUSTER": cluster.directory,
                     "KERNEL": cluster.programs.kernelPackage, "SOFTWARE": software, "DOCKER": clients,

@@ -121,7 +121,8 @@ class Loss:
         self.assertEqual(covey(f"exec {self.database} cat /mark", self.on).stdout, "on the root disk\n")
         eventually(lambda: self.page() == "built here")
         eventually(lambda: len(self.backups()) == 2)
-        self.assertEqual([(b["scheduled"], b["stack"]["series"]) for b in self.backups()], [(True, first["stack"]["series"])] * 2)
+        second = self.backups()[1]
+        self.assertEqual((second["scheduled"], second["stack"]["lineage"]["parent"]), (True, first["id"]))
         self.expect_unchanged_by_its_file()
         self.assertNotIn(PASSWORD, covey(f"backup inspect {first['id']}", self.on).stdout)
         covey("doctor --leaks", self.on)

@@ -98,10 +98,12 @@ struct BackupServiceTests {
                 #expect(try await backups.stores().map(\.spec.location) == [.directory("/b")])
                 #expect(try await keysWithPassword() == ["credentials/"])
 
-                #expect(try await backups.schedule("db", every: .seconds(3600), keep: 48).spec.backups?.store == "s")
+                #expect(
+                    try await backups.schedule("db", BackupScheduleChange(every: .seconds(3600), keep: 48)).spec
+                        .backups?.store == "s")
                 #expect(
                     await #expect(throws: CoveyError.self) { try await backups.removeStore("s") }?.code == .conflict)
-                #expect(try await backups.schedule("db", every: nil, keep: 0).spec.backups == nil)
+                #expect(try await backups.schedule("db", BackupScheduleChange()).spec.backups == nil)
                 try await backups.removeStore("s")
                 #expect(try await keysWithPassword().isEmpty)
             }

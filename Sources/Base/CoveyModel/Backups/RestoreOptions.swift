@@ -43,6 +43,8 @@ package struct RestoreTerms: Sendable {
     package var places: [String: [String: String]] = [:]
     /// Whether it also starts what was stopped.
     package var startsAll: Bool = false
+    /// Whether it also starts what had failed.
+    package var startsFailed: Bool = false
 
     package init() {}
 
@@ -55,8 +57,9 @@ package struct RestoreTerms: Sendable {
                 dropped.append(share)
                 continue
             }
-            share.readOnly = !share.holdsData
+            let wasWritable: Bool = share.holdsData
             share.hostPath = place
+            share.readOnly = !wasWritable || !share.holdsData
             kept.append(share)
         }
         return (kept, dropped)

@@ -20,7 +20,7 @@ package struct RestoredMachine: Sendable {
         hasFiles = original.status.hasFiles == true || original.status.copiedFrom != nil
         isCopy = name != original.metadata.name
         let shares: (kept: [SharedFolder], dropped: [SharedFolder]) = terms.shares(of: original)
-        lacksDirectory = !shares.dropped.allSatisfy(\.isHostSetting)
+        lacksDirectory = !shares.dropped.allSatisfy { $0.isHostSetting || $0.isNull }
         request = MachineRequest(settingsOf: spec)
         request.name = name
         request.noStart = true

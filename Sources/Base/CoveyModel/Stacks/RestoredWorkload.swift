@@ -54,7 +54,10 @@ package struct RestoredWorkload: Sendable {
         self.part = part
         name = names.name(original.metadata.name)
         starts = service.map { $0.spec.replicas > 0 } ?? (!original.status.phase.holdsNothing || original.willRunAgain)
-        if terms.startsAll, service == nil { starts = true }
+        let end: RunEnd? = original.status.lastEnd
+        let hasFailed: Bool =
+            [.crashed, .vmmDied, .startFailed].contains(end) || end == .programExited && original.status.exitCode != 0
+        if terms.startsAll || terms.startsFailed && hasFailed, service == nil { starts = true }
         self.original = original
         self.service = service
         request = MachineRequest(repeating: original)
@@ -111,7 +114,9 @@ package struct RestoredWorkload: Sendable {
         let shares: (kept: [SharedFolder], dropped: [SharedFolder]) = terms.shares(of: original)
         for share in shares.dropped { noteLoss("the shared directory \(share.hostPath) is dropped") }
         // Without its directories, a database would start on an empty one.
-        if !shares.dropped.allSatisfy(\.isHostSetting) { holdBack(because: "it lacks a shared directory") }
+        if !shares.dropped.allSatisfy({ $0.isHostSetting || $0.isNull }) {
+            holdBack(because: "it lacks a shared directory")
+        }
         request.shares = shares.kept
         if request.runtime?.dockerSocket != nil { noteLoss("the Docker socket is dropped") }
         if request.runtime?.reachesHost == true { noteLoss("its access to the host is dropped") }

@@ -61,7 +61,7 @@ package struct StackBoundary: Hashable, Codable, Sendable {
 
 extension SharedFolder {
     /// Whether a VM keeps data in it.
-    package var holdsData: Bool { !readOnly && !isHostSetting }
+    package var holdsData: Bool { !readOnly && !isHostSetting && !isNull }
 
     /// Whether it is, contains or is inside a host directory.
     package func overlaps(_ directory: String) -> Bool {

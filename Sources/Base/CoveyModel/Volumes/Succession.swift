@@ -112,7 +112,11 @@ extension VirtualMachine {
         var schedule = spec.backups ?? densest
         if spec.service == nil { schedule.ofService = false }
         // The shortest count must not delete another volume's history.
-        if spec.backups == nil { schedule.keep = schedules.map(\.keep).reduce(schedule.keep, max) }
+        if spec.backups == nil {
+            schedule.keep = schedules.map(\.keep).reduce(schedule.keep, max)
+            schedule.keepDaily = schedules.compactMap(\.keepDaily).max()
+            schedule.keepWeekly = schedules.compactMap(\.keepWeekly).max()
+        }
         schedule.retainsBefore = (schedules + [schedule]).compactMap(\.retainsBefore).max()
         spec.backups = schedule
         // The next due time and the alert carry over, if the same backups have all of its volumes.

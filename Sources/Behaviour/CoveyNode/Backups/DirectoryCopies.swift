@@ -30,7 +30,7 @@ final class DirectoryCopies: Sendable {
 
     /// The longest that guests stay paused for their directories.
     static let pauseLimit: Duration = .seconds(30)
-    private static let passLimit: Duration = .seconds(6 * 3600)
+    private static let passLimit: Duration = .seconds(3 * 3600)
     /// A pass that takes longer is followed by another before the pause.
     private static let briefPass: Duration = .seconds(1)
     private static let mostPasses: Int = 3
@@ -40,6 +40,8 @@ final class DirectoryCopies: Sendable {
     private let location: BackupLocation
     /// By their paths.
     private let entries: Mutex<[String: Entry]> = Mutex([:])
+    /// What each path has led to.
+    private let realPaths: Guarded<[String: String]> = Guarded([:])
     private var node: NodeContext { services.node }
 
     private init(_ services: NodeServices, _ scope: BackupScope, _ location: BackupLocation) {
@@ -115,13 +117,15 @@ final class DirectoryCopies: Sendable {
         if case .directory(let path) = location { own[try await real(path)] = "the backup store" }
         let mounted: Set<String> = Set(machines.flatMap(\.spec.shares).filter(scope.covers).map(\.plainHostPath))
         var began: Duration = node.clock.uptime()
-        for machine in machines {
-            for share in machine.spec.shares.filter(scope.covers) {
-                let path: String = share.plainHostPath
-                guard entries.withLock({ $0[path] == nil }) else { continue }
-                let file: String = "\(folder)/\(entries.withLock { $0.count }).tar"
-                try await attempt(path) { try await open(share, of: machine, into: file, own: own, beside: mounted) }
-            }
+        let shares: [(share: SharedFolder, machine: VirtualMachine)] = machines.flatMap { machine in
+            machine.spec.shares.filter(scope.covers).map { ($0, machine) }
+        }
+        // The inner ones first, since an outer one leaves out a link that stands for one.
+        for (share, machine) in shares.sorted(by: { $0.share.plainHostPath.count > $1.share.plainHostPath.count }) {
+            let path: String = share.plainHostPath
+            guard entries.withLock({ $0[path] == nil }) else { continue }
+            let file: String = "\(folder)/\(entries.withLock { $0.count }).tar"
+            try await attempt(path) { try await open(share, of: machine, into: file, own: own, beside: mounted) }
         }
         for _ in 1..<Self.mostPasses where node.clock.uptime() - began > Self.briefPass {
             began = node.clock.uptime()
@@ -152,13 +156,14 @@ final class DirectoryCopies: Sendable {
                 throw CoveyError(
                     .conflict, "it was replaced on the host, and the VM keeps the old one until it restarts")
             }
-            return excluded + [spool.subpath(below: source.path)].compactMap(\.self)
+            self.realPaths.use { $0[path] = source.path }
+            return excluded + self.links(in: path) + [spool.subpath(below: source.path)].compactMap(\.self)
         }
         let base: String = path == "/" ? "" : path
         let mounts: [String] = capture.mounts.map { base + $0 }
         let directory: BackupDirectory = BackupDirectory(
             path: path, isFile: capture.isFile, size: capture.size, bind: share.bind,
-            omitted: excluded.map { base + $0 } + mounts)
+            omitted: (excluded + links(in: path)).map { base + $0 } + mounts)
         let lacks: [BackupItem] = mounts.filter { mount in
             !mounted.contains(mount)
                 && !scope.exclude.contains { mount.subpath(below: $0) != nil && $0.count > path.count }
@@ -179,6 +184,15 @@ final class DirectoryCopies: Sendable {
             throw CoveyError(.exhausted, "its copy needs \(needed.rounded) of free space on the node")
         }
         try await pass(capture, path)
+    }
+
+    /// The directories in one that have copies of their own, and that a symbolic link leads to.
+    private func links(in path: String) -> [String] {
+        realPaths.use { known in
+            known.compactMap { inner, real in
+                inner.subpath(below: path).flatMap { real.subpath(below: known[path] ?? path) == $0 ? nil : $0 }
+            }
+        }
     }
 
     private func pass(_ capture: any DirectoryCapture, _ path: String) async throws {

@@ -45,6 +45,11 @@ struct StackBackupPlan: Sendable {
             let part = machine.hasOwnDisk ? newPart() : nil
             let isReadable: Bool = machine.status.node.map(present.contains) == true
             if isReadable || part == nil { manifest.machines.append(.init(machine, part: part)) }
+            if !isReadable, part != nil, machine.spec.service != nil {
+                lacking += machine.spec.shares.filter(scope.covers).map {
+                    BackupItem(.directory, $0.plainHostPath, reason: "the node of a replica sends no heartbeats")
+                }
+            }
             guard isReadable, let part, let node = machine.status.node else { continue }
             work[node, default: empty].machines["\(machine.metadata.id)"] = part
             work[node]?.mounted.formUnion(machine.spec.declaredVolumes.compactMap(\.volumeID))
@@ -59,7 +64,7 @@ struct StackBackupPlan: Sendable {
             work[node, default: empty].volumes["\(volume.metadata.id)"] = part
         }
         let held: StackManifest = manifest
-        lacking.removeAll(where: held.has)
+        lacking.removeAll { $0.kind != .directory && held.has($0) }
         guard !work.isEmpty || lacking.isEmpty else {
             throw CoveyError(
                 .conflict, "nothing of stack \(name) can be backed up: it lacks \(lacking.text)",

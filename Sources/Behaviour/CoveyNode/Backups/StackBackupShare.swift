@@ -4,8 +4,8 @@ internal import CoveySystem
 
 /// Backs up this node's VMs and volumes of a stack. The nodes meet through the stages of their operations.
 struct StackBackupShare: Sendable {
-    /// How long it waits for nodes that are still copying the disks of stopped VMs.
-    private static let readyLimit = Duration.seconds(3600)
+    /// How long it waits for nodes that are still copying directories, or the disks of stopped VMs.
+    private static let readyLimit = Duration.seconds(12 * 3600)
     private static let pollInterval = Duration.seconds(2)
 
     let operation: Operation

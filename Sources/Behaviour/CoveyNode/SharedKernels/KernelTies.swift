@@ -119,8 +119,3 @@ struct KernelTies: Sendable {
         return nil
     }
 }
-
-extension SharedFolder {
-    /// Whether it hides a file of the image. The guest uses its own device for that.
-    var isNull: Bool { bind && hostPath == "/dev/null" }
-}

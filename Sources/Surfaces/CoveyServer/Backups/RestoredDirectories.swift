@@ -13,6 +13,10 @@ struct RestoredDirectories: Sendable {
         /// Its position in the part's archive.
         var index: Int
         var node: NodeID?
+        /// The VM or service that it was backed up with.
+        var owner: String = ""
+        /// Whether it is from an earlier backup, since the chosen one lacks something.
+        var isEarlier: Bool = false
     }
 
     /// A VM or a service's template, as the backup has it.
@@ -68,6 +72,8 @@ struct RestoredDirectories: Sendable {
     private var borrowed: [String: HostRights] = [:]
     /// What has or gets data from the backup, with the writes that are done.
     private var filled: [Write] = []
+    /// The mounted places that come with a written one, by its target.
+    private var inner: [String: [String]] = [:]
     private var moves: RestoreOptions = RestoreOptions()
     private let request: Request
     private let gateway: any BackupGateway
@@ -123,8 +129,22 @@ struct RestoredDirectories: Sendable {
             let aside: String? = try await gateway.unpackDirectory(
                 source.index, in: spool, at: try asCaller(write.target, bind: source.directory.bind),
                 isFile: source.directory.isFile, replaces: write.replaces)
+            try await checkInner(of: write.target)
             return aside.map { "what was at \(write.target) is now at \($0)" }
         } catch let error as CoveyError { throw error.with(context: "directory \(write.target) was not restored") }
+    }
+
+    /// A link that the store has put into a directory must not lead a mount out of what the caller has accepted.
+    private func checkInner(of target: String) async throws {
+        guard let places = inner[target] else { return }
+        let outer: String = try await gateway.examineDirectory(asCaller(target, bind: true)).path
+        for place in places {
+            let real: String = try await gateway.examineDirectory(asCaller(place, bind: true)).path
+            guard real.subpath(below: outer) == nil else { continue }
+            throw CoveyError(
+                .denied, "a link in it leads the mount of \(place) out of it, to \(real)",
+                remedy: "remove \(target), and repeat the restore with a --dir OLD=NEW for that mount")
+        }
     }
 
     private static func mounts(of members: [Member], _ sources: [Source]) -> [Mount] {
@@ -137,7 +157,9 @@ struct RestoredDirectories: Sendable {
                     if share.holdsData { mounts[index].share = share }
                     continue
                 }
-                let source: Source? = sources.first { $0.directory.path == path && $0.node == member.node }
+                let own: [Source] = sources.filter { $0.directory.path == path }
+                let source: Source? =
+                    own.first { $0.node == member.node } ?? own.first { $0.owner == member.machine.metadata.name }
                 mounts.append(Mount(path: path, node: member.node, share: share, users: [member], source: source))
             }
         }
@@ -179,14 +201,31 @@ struct RestoredDirectories: Sendable {
             write.source.flatMap { path.subpath(below: $0.directory.path) }.map { write.target + $0 } == target
         }
         let isOmitted: Bool = outer?.source?.directory.omitted.contains { path.subpath(below: $0) != nil } == true
-        if outer != nil, !isOmitted || mount.source == nil { return target }
+        if let outer {
+            inner[outer.target, default: []].append(target)
+            guard !isExcluded || isOmitted else {
+                return refuse(.invalid, "\(path) is a part of a directory that is restored", "exclude that too")
+            }
+            if isOmitted, mount.source == nil {
+                notes.append("directory \(target) is empty, since the backup left it out")
+            }
+            let isNewer: Bool = outer.source?.isEarlier == true && mount.source?.isEarlier == false
+            guard let source = mount.source, !isExcluded, isOmitted || isNewer else { return target }
+            return try await plan(
+                Write(source: source, target: target, replaces: !isOmitted), isNamed: true, isInNew: true)
+        }
         if let source = mount.source, !isExcluded {
-            return try await plan(Write(source: source, target: target), isNamed: given != nil, isInNew: outer != nil)
+            return try await plan(Write(source: source, target: target), isNamed: given != nil, isInNew: false)
         }
         return try await planWithoutData(mount, at: target, isNamed: given != nil, isExcluded: isExcluded)
     }
 
     private func proposedPlace(of mount: Mount, among all: [Mount]) -> String {
+        // A drill mounts as root, so none of its places may be inside another, where a guest could put a link.
+        if let drill = request.drill {
+            let number: Int = all.prefix { $0.path != mount.path || $0.node != mount.node }.count
+            return mount.isPrivate ? "\(drill.folder)/\(number)" : mount.path
+        }
         let outermost: (offset: Int, element: Mount)? = all.enumerated().first {
             $0.element.isPrivate && $0.element.node == mount.node && mount.path.subpath(below: $0.element.path) != nil
                 && ($0.element.source != nil || $0.element.path == mount.path)
@@ -194,7 +233,6 @@ struct RestoredDirectories: Sendable {
         guard let (number, outer) = outermost, let rest = mount.path.subpath(below: outer.path) else {
             return mount.path
         }
-        if let drill = request.drill { return "\(drill.folder)/\(number)\(rest)" }
         // Two nodes may have different data under one path.
         let isSecond: Bool = all.prefix(number).contains { $0.isPrivate && $0.path == outer.path }
         let suffixes: [String?] = [request.copy, isSecond ? outer.users.first?.machine.metadata.name : nil]

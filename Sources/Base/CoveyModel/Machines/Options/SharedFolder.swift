@@ -38,6 +38,9 @@ package struct SharedFolder: Hashable, Codable, Sendable {
     /// Whether it is copied if it is a small file, which leaves the VM's memory free to be saved.
     package var mayBeCopied: Bool { bind && readOnly && subpath == nil }
 
+    /// Whether it hides a file of the image. The guest uses its own device for that.
+    package var isNull: Bool { bind && hostPath == "/dev/null" }
+
     /// Whether it passes on the host's time zone, accounts or certificates. Such mounts often lack `:ro`, but hold no
     /// data that containers share.
     package var isHostSetting: Bool {

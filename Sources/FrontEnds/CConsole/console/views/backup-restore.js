@@ -37,7 +37,7 @@ function restoreStack(backup) {
         name: "newName",
         label: "Name",
         placeholder: backup.stack.name,
-        hint: "Another name gives a second stack, without host ports and schedules.",
+        hint: "Another name gives a copy, which reaches nothing and has no schedules.",
       },
       { name: "keepExisting", label: "Restore only what does not exist", type: "checkbox" },
     ],
@@ -49,7 +49,7 @@ function restoreVM(backup) {
   return askAndRestore({
     title: `Restore VM ${backup.vm}`,
     text: "It overwrites nothing: a volume whose name is taken gets another.",
-    fields: [{ name: "vm", label: "Name", placeholder: backup.vm }],
+    fields: [{ name: "vm", label: "Name", placeholder: backup.vm, hint: "Another name gives a copy, which reaches nothing." }],
   }, (values) => restore(path`backups/${backup.id}/restore`, backup, values));
 }
 

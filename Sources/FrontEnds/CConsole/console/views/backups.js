@@ -1,6 +1,7 @@
 // The list of backups, and the VMs whose backups have failed or are overdue.
 
 import { get } from "../lib/api.js";
+import { h } from "../lib/dom.js";
 import { bytes } from "../lib/format.js";
 import { poll, region } from "../lib/live.js";
 import { allVMs, vms } from "../lib/stores.js";
@@ -32,6 +33,14 @@ function warnings(backups) {
 
 const subject = (backup) => (isOfStack(backup) ? `stack ${backup.stack.name}` : backup.vm);
 
+function note({ lacks = [], heldFor = [] }) {
+  const names = (items) => items.map(({ kind, name }) => `${kind} ${name}`).join(", ");
+  return [
+    lacks.length > 0 && h("div.cell-error", `incomplete: lacks ${names(lacks)}`),
+    heldFor.length > 0 && h("div", `held: last with ${names(heldFor)}`),
+  ];
+}
+
 function vmCell(backup) {
   const vm = vms.value?.get(backup.vmID);
   return vm ? resourceLink("vm", vm.metadata.name, vm) : subject(backup);
@@ -58,6 +67,7 @@ export const backupsView = {
         { title: "Size", cell: (backup) => bytes(backup.size), sort: (backup) => backup.size },
         { title: "Store", class: "wide", cell: (backup) => backup.store, sort: (backup) => backup.store },
         { title: "Kind", class: "wide", cell: (backup) => (backup.scheduled ? "scheduled" : "manual") },
+        { title: "Note", cell: note },
         { title: "ID", class: "wide", cell: (backup) => code(backup.id) },
       ],
       order: "-Taken",

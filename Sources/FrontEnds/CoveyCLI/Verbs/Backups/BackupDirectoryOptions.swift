@@ -45,7 +45,7 @@ struct RestoreDirectoryOptions: ParsableArguments {
 
     /// Runs `body`. If that is refused for directories of the host, it lists those, asks, and runs it again with them.
     func asking(
-        _ backups: BackupClient, _ grants: CopyGrantOptions?, _ progress: Progress,
+        _ backups: BackupClient, _ grants: CopyGrantOptions?, _ progress: Progress, replaces: Bool = false,
         _ body: (RestoreOptions) async throws -> Void
     ) async throws {
         var options: RestoreOptions = value(grants)
@@ -57,7 +57,12 @@ struct RestoreDirectoryOptions: ParsableArguments {
                 let origin: String =
                     proposal.path == proposal.target ? "" : " in place of \(proposal.path.debugDescription)"
                 Standard.error("\(proposal.isWritten ? "write and mount" : "mount") \(target)\(origin)\n")
-                options.directories[proposal.path] = options.directories[proposal.path] ?? proposal.target
+                // To name a place is to replace what it has.
+                if replaces, !proposal.isWritten, proposal.path == proposal.target {
+                    options.exclude.append(proposal.path)
+                } else {
+                    options.directories[proposal.path] = options.directories[proposal.path] ?? proposal.target
+                }
             }
             guard Standard.isTerminal(STDIN_FILENO) else { throw error }
             try await Confirmation.ask("Use these directories of the host?", declined: "nothing was restored")

@@ -93,7 +93,7 @@ struct BackupRestoreCommand: ClientVerb {
         defer { progress.clear() }
         if let id, isOfVolumes { return try await restoreVolumes(id, client, progress) }
         let backups: BackupClient = client.backups
-        try await directories.asking(backups, grants, progress) { options in
+        try await directories.asking(backups, grants, progress, replaces: replace) { options in
             guard let id, !keepExisting, !dryRun, !replace else {
                 return try await restoreStack(backups, options, progress)
             }

@@ -91,12 +91,7 @@ extension BackupService {
         var archive: StackArchive = newest
         try await archive.complete(except: wish.options.exclude, from: isResumed ? begun?.earlier : nil)
         let manifest: StackManifest = archive.manifest
-        let specs: [MachineSpec] =
-            manifest.machines.map(\.resource.spec) + manifest.services.map(\.spec.current.machine)
-        try ScopeNames(
-            shares: specs.flatMap(\.shares), volumes: manifest.volumes.map(\.resource), lacking: newest.lacks
-        )
-        .resolve(&wish.options)
+        wish.options = try archive.resolving(wish.options, lacking: newest.lacks)
         try wish.options.requireAcceptance(ofLacking: archive.lacks, in: archive.backup.id)
         var replacement: StackReplacement?
         if request.replace, !isResumed {
@@ -126,7 +121,7 @@ extension BackupService {
                 try await response.write(.with { $0.notes = plan.notes.filter { !result.notes.contains($0) } })
             }
             let notes: [String] = try await StackRestore(
-                plan: plan, schedules: RestoredSchedules(for: plan), call: call, replaced: replacement?.spec
+                plan: plan, schedules: RestoredSchedules(for: plan), call: call
             ).create()
             try await response.write(.with { $0.notes = notes })
             if !request.noStart { try await StackStart(plan: plan, call: call).run() }

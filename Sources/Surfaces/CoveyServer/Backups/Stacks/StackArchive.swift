@@ -47,6 +47,18 @@ struct StackArchive: Sendable {
             .flatMap(\.directoryItems).distinct
     }
 
+    /// The same options with the directories and members that their names mean. Errors: ``ErrorCode/invalid``.
+    ///
+    /// - Parameter lacking: What the backup itself lacks.
+    func resolving(_ given: RestoreOptions, lacking: [BackupItem]) throws -> RestoreOptions {
+        var options: RestoreOptions = given
+        let specs: [MachineSpec] =
+            manifest.machines.map(\.resource.spec) + manifest.services.map(\.spec.current.machine)
+        try ScopeNames(shares: specs.flatMap(\.shares), volumes: manifest.volumes.map(\.resource), lacking: lacking)
+            .resolve(&options)
+        return options
+    }
+
     /// Takes each thing that it lacks from the newest earlier backup that has it.
     ///
     /// - Parameter pinned: The backups that an earlier attempt has chosen; nil for a first one.
@@ -92,6 +104,8 @@ struct StackArchive: Sendable {
         }
         return part
     }
+
+    func isEarlier(_ part: BackupID) -> Bool { stored[part]?.backup.stack?.backup != backup.id }
 
     /// What the part of a VM has.
     func contents(of id: BackupID) async throws -> BackupContents {

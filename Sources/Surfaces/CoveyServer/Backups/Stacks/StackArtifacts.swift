@@ -4,6 +4,8 @@ internal import CoveyStorage
 
 /// Finds the images and kernels of a stack's backup among the tenant's, and imports those that are missing.
 struct StackArtifacts: Sendable {
+    typealias Imported = (images: Set<ImageID>, kernels: Set<KernelID>)
+
     private static let largestImage = ByteCount.gibibytes(256)
     private static let buildLimit = Duration.seconds(3600)
 
@@ -56,6 +58,30 @@ struct StackArtifacts: Sendable {
             return (try await settled(image).metadata.id, kernel)
         }
         return (try await provide(entry.resource, from: archive.part(part)), kernel)
+    }
+
+    /// The backup's images and kernels that restores have imported.
+    func imported() async throws -> Imported {
+        let digests: [String?] =
+            archive.manifest.images.map(\.resource.status.digest)
+            + archive.manifest.kernels.map(\.resource.status.digest)
+        func ids<Subject>(_ all: [Metadata<Subject>]) -> Set<Identifier<Subject>> {
+            Set(all.filter { $0.labels[RestoredLabel.digest].map { digests.contains($0) } == true }.map(\.id))
+        }
+        return (
+            ids(try await repositories.images.list(tenant).items.map(\.metadata)),
+            ids(try await repositories.kernels.list(tenant).items.map(\.metadata))
+        )
+    }
+
+    /// One that another VM has begun to use stays.
+    func removeImported(since known: Imported) async throws {
+        func unlessUsed(_ removal: () async throws -> Void) async throws {
+            do { try await removal() } catch let error as CoveyError where error.code == .conflict {}
+        }
+        let now: Imported = try await imported()
+        for id in now.images.subtracting(known.images) { try await unlessUsed { try await source.remove(id) } }
+        for id in now.kernels.subtracting(known.kernels) { try await unlessUsed { try await source.remove(id) } }
     }
 
     private func image(of spec: MachineSpec) -> StackManifest.Entry<Image>? {

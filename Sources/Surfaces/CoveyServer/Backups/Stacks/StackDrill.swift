@@ -29,22 +29,27 @@ struct StackDrill: Sendable {
     /// Errors: ``ErrorCode/failure`` and ``ErrorCode/corrupt`` if the backup is of no use. The check's output is a cause.
     func run(_ found: BackupCatalog.Found) async throws {
         var archive: StackArchive = try await StackArchive(found, catalog, progress: progress)
+        let lacking: [BackupItem] = archive.lacks
         try await archive.complete(except: options.exclude, from: nil)
+        let named: RestoreOptions = try archive.resolving(options, lacking: lacking)
         var whole: Backup = archive.backup
         whole.lacks = archive.lacks + archive.unsavedDirectories
         if let error = whole.incompleteness { throw error }
         let original: StackMembers = try await repositories.stacks.members(tenant, archive.manifest.name)
         try await DrillSite.with("drill", beside: original.machines + original.replicas, catalog) { [archive] site in
-            var wish: StackRestorePlan.Wish = StackRestorePlan.Wish(name: site.name)
-            wish.options.directories = options.directories
-            wish.options.acceptsDirectories = options.acceptsDirectories
-            wish.drill = site
+            let wish: StackRestorePlan.Wish = StackRestorePlan.Wish(name: site.name, options: named, drill: site)
             var draft: StackRestorePlan = try await StackRestorePlan(archive, wish)
             try await draft.check()
             try await draft.directories.requireAcceptance(propose)
             let plan: StackRestorePlan = draft
             let target: RestoredWorkload? = try check.map { try Self.workload(named: $0.member, in: plan) }
-            let images: Set<ImageID> = Set(try await repositories.images.list(tenant).items.map(\.metadata.id))
+            if let held = plan.workloads.first(where: \.isHeldBack) {
+                throw CoveyError(
+                    .invalid, "\(held.original.metadata.name) cannot start without its directories",
+                    remedy: "give each a place with --dir OLD=NEW")
+            }
+            let artifacts: StackArtifacts = StackArtifacts(archive: archive)
+            let images: StackArtifacts.Imported = try await artifacts.imported()
             do {
                 try await withThrowingTaskGroup(of: Void.self) { group in
                     defer { group.cancelAll() }
@@ -54,10 +59,10 @@ struct StackDrill: Sendable {
                 }
             } catch {
                 // If this fails too, the lease ends the copy.
-                _ = await Task { try await remove(site.name, keeping: images) }.result
+                _ = await Task { try await remove(site.name, artifacts, keeping: images) }.result
                 throw error
             }
-            try await Task { try await remove(site.name, keeping: images) }.value
+            try await Task { try await remove(site.name, artifacts, keeping: images) }.value
         }
     }
 
@@ -165,24 +170,16 @@ struct StackDrill: Sendable {
         }
     }
 
-    /// - Parameter images: Those that the tenant had before.
-    private func remove(_ name: String, keeping images: Set<ImageID>) async throws {
+    /// - Parameter known: What restores had imported before it.
+    private func remove(_ name: String, _ artifacts: StackArtifacts, keeping known: StackArtifacts.Imported)
+        async throws
+    {
         progress(OperationStage(name: "clean up", state: .running))
         let belongings: StackBelongings = try await repositories.stacks.belongings(of: name, in: tenant)
-        let specs: [MachineSpec] = belongings.machines.map(\.spec) + belongings.services.map(\.spec.current.machine)
         try await repositories.stacks.requestRemoval(
             of: name, in: tenant, with: belongings, because: .failedCreation, disposal: .purge)
         try await context.waitForRemoval(ofStack: name, in: tenant)
-        for id in Set(specs.compactMap(\.imageID)).subtracting(images) {
-            do {
-                let removal: Operation = try await repositories.images.requestRemoval(
-                    id, node: context.settings.node, requestID: context.requestID("")
-                ).operation
-                try await context.finish(removal, within: .seconds(300))
-            } catch let error as CoveyError where [.conflict, .notFound].contains(error.code) {
-                // Another VM has begun to use it.
-            }
-        }
+        try await artifacts.removeImported(since: known)
     }
 
     private static func workload(named name: String, in plan: StackRestorePlan) throws -> RestoredWorkload {

@@ -4,7 +4,7 @@ internal import CoveyRepositories
 /// Makes room for a restore under a stack's own names: it moves the stack's VMs and volumes to the trash.
 struct StackReplacement: Sendable {
     /// The stack's record before its removal; nil if it had none.
-    let spec: StackSpec?
+    private let spec: StackSpec?
     /// Without its networks, which stay.
     private var belongings: StackBelongings
     private let replicas: [VirtualMachine]
@@ -72,13 +72,20 @@ struct StackReplacement: Sendable {
     }
 
     func carryOut(discards: Bool) async throws {
-        // A caller that leaves must not leave suspended members running.
+        // A caller that leaves must not leave suspended members running, or the stack without its record.
         try await Caller.evenIfLeft {
             try await context.resume(belongings, toEnd: .replaced, purging: [])
             try await context.repositories.stacks.requestRemoval(
                 of: name, in: tenant, with: belongings, because: .replaced,
                 disposal: Disposal(purge: false, discard: discards))
+            try await context.waitForRemoval(ofStack: name, in: tenant)
+            guard let spec else { return }
+            try await context.repositories.stacks.change(tenant, name) { record in
+                record.spec.series = spec.series
+                record.spec.lineage = spec.lineage
+                record.spec.backups = spec.backups
+                record.spec.fork = spec.fork
+            }
         }
-        try await context.waitForRemoval(ofStack: name, in: tenant)
     }
 }

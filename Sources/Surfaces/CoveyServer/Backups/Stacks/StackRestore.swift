@@ -12,8 +12,6 @@ struct StackRestore: Sendable {
     let plan: StackRestorePlan
     let schedules: RestoredSchedules
     let call: ServerContext
-    /// The record of the stack that was removed for it.
-    var replaced: StackSpec?
 
     /// What has yet to be downloaded, and what has been said of the rest.
     private struct Pending {
@@ -63,7 +61,7 @@ struct StackRestore: Sendable {
         try await repositories.stacks.change(tenant, plan.names.stack) { record in
             try record.requireSettled()
             if record.spec.restore?.backup != backup.id {
-                let old: StackSpec? = hasRecord ? record.spec : replaced
+                let old: StackSpec? = hasRecord ? record.spec : nil
                 record.spec.series = context.ids.next(StackRecord.self)
                 record.spec.lineage = BackupLineage(restoring: backup, over: old, at: repositories.now())
                 record.spec.backups = old?.backups ?? schedule

@@ -137,6 +137,16 @@ struct StackRestorePlan: Sendable {
                     : try await repositories.services.get(tenant, workload.name).spec.current.machine
             }
             members.append(member)
+            // What the replicas of other nodes have at the same paths is put beside it.
+            members += archive.carriers.filter { entry in
+                entry.resource.spec.service?.name == old.metadata.name && entry.resource.status.node != member.node
+                    && entry.part.map(archive.isEarlier) == false && wish.drill == nil
+            }
+            .map { entry in
+                var other: VirtualMachine = entry.resource
+                other.spec.shares = other.spec.shares.filter(\.holdsData)
+                return RestoredDirectories.Member(machine: other, node: other.status.node)
+            }
         }
         let request: RestoredDirectories.Request = RestoredDirectories.Request(
             options: wish.options, copy: names.isCopy ? names.stack : nil, keepsExisting: wish.keepsExisting,
@@ -154,6 +164,7 @@ struct StackRestorePlan: Sendable {
             let paths: [String] = workload.original.spec.shares.map(\.plainHostPath)
             terms.places[workload.original.metadata.name] = Dictionary(paths.map { ($0, $0) }) { $1 }
         }
+        terms.startsFailed = wish.drill != nil
         terms.startsAll = wish.drill != nil && !workloads.contains { $0.starts || $0.isHeldBack }
         if names.isCopy {
             terms.proxied = try await archive.source.proxied(
@@ -202,7 +213,9 @@ struct StackRestorePlan: Sendable {
             let contents = try await archive.contents(of: part)
             rootDisks[part] = contents.rootDisk
             sources += contents.directories.enumerated().map {
-                RestoredDirectories.Source(directory: $1, part: part, index: $0, node: entry.resource.status.node)
+                RestoredDirectories.Source(
+                    directory: $1, part: part, index: $0, node: entry.resource.status.node,
+                    owner: spec.service?.name ?? entry.resource.metadata.name, isEarlier: archive.isEarlier(part))
             }
             for (index, volume) in contents.volumes.enumerated() where mounted[volume.name] == nil {
                 mounted[volume.name] = Disk(
