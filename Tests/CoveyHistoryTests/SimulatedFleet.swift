@@ -17,13 +17,15 @@ import Synchronization
 import Testing
 
 /// A cluster in this process. Each host's root is a tmpfs, and time advances only while nothing else can happen.
-final class SimulatedFleet: Fleet {
+final class SimulatedFleet: StoreSharingFleet {
     private static let capacity = "size=8g"
 
     let directory = "/tmp/cvy-h-\(UInt32.random(in: .min ... .max))"
     let hosts: [String]
-    let backups = SimulatedBackupEngine()
-    let etcd = SimulatedEtcd()
+    let backups: SimulatedBackupEngine
+    let etcd: SimulatedEtcd
+    /// The cluster whose backup stores it shares.
+    private let original: SimulatedFleet?
     private let nodes: [SimulatedNode]
     private let found = Mutex<Violation?>(nil)
     private let launched = Mutex<[Task<Void, Never>]>([])
@@ -36,10 +38,13 @@ final class SimulatedFleet: Fleet {
 
     var now: Timestamp { etcd.now }
 
-    private init(count: Int, hasNetworks: Bool) throws {
+    private init(count: Int, hasNetworks: Bool, beside original: SimulatedFleet? = nil) throws {
+        self.original = original
+        backups = original?.backups ?? SimulatedBackupEngine()
+        etcd = SimulatedEtcd(at: original?.now)
         let ca = try CertificateAuthority(name: "test", now: Date())
         let network = "127.\(Int.random(in: 1...254)).\(Int.random(in: 0...255))"
-        hosts = Array(["a", "b", "c", "d", "e"].prefix(count))
+        hosts = original == nil ? Array(["a", "b", "c", "d", "e"].prefix(count)) : ["x"]
         nodes = try hosts.enumerated().map { [directory, etcd, backups] number, name in
             try SimulatedNode(
                 name, address: try #require(IPAddress("\(network).\(number + 1)")), ca: ca, in: directory, etcd: etcd,
@@ -50,7 +55,14 @@ final class SimulatedFleet: Fleet {
     static func with<T>(hosts count: Int, networks: Bool = false, _ body: (any Fleet) async throws -> T) async throws
         -> T
     {
-        let fleet = try SimulatedFleet(count: count, hasNetworks: networks)
+        try await use(try SimulatedFleet(count: count, hasNetworks: networks), body)
+    }
+
+    func withSecondCluster(_ body: (any Fleet) async throws -> Reply?) async throws -> Reply? {
+        try await Self.use(try SimulatedFleet(count: 1, hasNetworks: nodes[0].hasNetworks, beside: self), body)
+    }
+
+    private static func use<T>(_ fleet: SimulatedFleet, _ body: (any Fleet) async throws -> T) async throws -> T {
         let result: Result<T, any Error>
         do {
             try await fleet.form()
@@ -113,7 +125,8 @@ final class SimulatedFleet: Fleet {
 
     private func tick(_ duration: Duration) async throws {
         etcd.advance(by: duration)
-        for node in nodes { node.enforceFence() }
+        original?.etcd.advance(by: duration)
+        for node in nodes + (original?.nodes ?? []) { node.enforceFence() }
         try await rest()
     }
 

@@ -55,6 +55,8 @@ struct BackupCheck {
         let left = covering.filter {
             $0.scheduled && $0.takenAt < newest.takenAt && writers[$0.vmID] == volumes && !present.contains($0.vmID)
         }
+        // The last backup of a volume stays.
+        guard Set(newest.volumeIDs).isSuperset(of: left.flatMap(\.volumeIDs)) else { return }
         // It may be about to make its next backup, after one during which the predecessor still existed.
         guard left.count >= Self.keep, machine.status.phase == .running else { return }
         throw Violation(.expiresBackups, "the backups of \(left.map(\.vm)) stay after those of vm \(name)")

@@ -77,6 +77,9 @@ struct DataLedger {
     /// A backup may bring back anything that a volume has held.
     mutating func admitEarlier(_ name: String) { resources[name]?.contents.admitReplica(takenAt: nil) }
 
+    /// A stack's restore may have given it one of these markers; nil is any.
+    mutating func admit(_ markers: Set<String>?, on name: String) { resources[name]?.contents.admit(markers) }
+
     /// An entry of the trash comes back with these markers; nil is any.
     mutating func noteReturn(of markers: Set<String>?, as name: String) {
         resources[name] = Resource(contents: DiskContents(markers))

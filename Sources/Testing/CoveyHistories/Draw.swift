@@ -14,6 +14,9 @@ struct Draw {
     var backup: Records?
     var mayHaveLeaks = false
     var hasVolumeBackup = false
+    /// The stacks that a step has asked to back up. They may be gone since.
+    var savedStacks: Set<String> = []
+    var hasUsedSecondCluster: Bool = false
     /// The hosts whose trash must have an entry.
     var trashHosts: [String] = []
     /// The last version of the stack file that is edited.

@@ -7,6 +7,7 @@ extension Operator {
     mutating func command(_ step: Step, _ effect: Step.Effect) async throws -> Reply? {
         let before = records
         ledger.expect(effect, in: before)
+        if step.words.starts(with: ["backup", "rm"]) { stored.forgetListing() }
         for name in before.removed(by: effect) { noteRemoval(of: name, by: step) }
         let volume = before.volumes.first { step.words.contains($0.metadata.name) }?.metadata.id
         switch (effect, volume) {

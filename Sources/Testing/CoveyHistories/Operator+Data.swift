@@ -31,6 +31,7 @@ extension Operator {
 
     /// Adds the backup store, or moves it to another directory.
     mutating func addStore(at directory: String, on host: String) async throws -> Reply? {
+        stored.forgetListing()
         let password = "\(fleet.directory)/password"
         try writeFileAtomically(password, Array("history".utf8))
         let words = [

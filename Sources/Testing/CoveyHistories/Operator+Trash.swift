@@ -58,9 +58,10 @@ extension Operator {
 
     /// Restores the volumes of a backup in the place of the live ones.
     mutating func restoreVolumes(_ choice: Int, discards: Bool, on host: String) async throws -> Reply? {
-        let backups =
-            try await list([Backup].self, "backup", "ls")?.filter { !$0.volumeIDs.isEmpty && $0.stackContents == nil }
-            ?? []
+        // Those of a second cluster have volumes that this one has never had.
+        let known: Set<VolumeID> = Set(trash.volumeNames.keys)
+        let all: [Backup] = try await list([Backup].self, "backup", "ls") ?? []
+        let backups: [Backup] = all.filter { !known.isDisjoint(with: $0.volumeIDs) && !$0.isOfWholeStack }
         guard !backups.isEmpty else { return .nothingToActOn }
         let backup = backups[choice % backups.count]
         let names = backup.volumeIDs.compactMap { trash.volumeNames[$0] }
@@ -100,6 +101,7 @@ extension Operator {
     /// Removes the backup store and adds it again, which must leave its backups.
     mutating func removeStore(on host: String) async throws -> Reply? {
         guard hosts.values.allSatisfy(\.isHealthy), let before = try await listBackups() else { return nil }
+        stored.forgetListing()
         let reply = try await run("backup store rm store0", on: host)
         guard reply?.code == 0, try await addStore(at: store, on: host)?.code == 0, let after = try await listBackups(),
             let lost = before.first(where: { backup in !backup.scheduled && !after.contains { $0.id == backup.id } })

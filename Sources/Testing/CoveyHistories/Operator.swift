@@ -16,6 +16,7 @@ struct Operator {
     var hasProtected = false
     /// The directory of the backup store.
     var store = ""
+    var stored: StoreCheck = StoreCheck()
     private(set) var copies = CopyCheck()
     private var backups = BackupCheck()
     private var services = ServiceCheck()
@@ -68,6 +69,9 @@ struct Operator {
         case .apply(let file): return try await apply(file, on: host)
         case .restoreVolumes(let choice, let discards):
             return try await restoreVolumes(choice, discards: discards, on: host)
+        case .backUpStack(let stack): return try await backUp(stack: stack, on: host)
+        case .restoreStack(let stack, let mode): return try await restore(stack: stack, mode, on: host)
+        case .restoreElsewhere(let stack): return try await restoreElsewhere(stack: stack, on: host)
         case .takeFromTrash(let choice, let name): return try await takeFromTrash(choice, as: name, on: host)
         case .removeTenant(let name): return try await removeTenant(name, on: host)
         case .removeStore: return try await removeStore(on: host)
@@ -123,6 +127,8 @@ struct Operator {
             where records.volumes.contains(where: {
                 $0.metadata.name == volume.metadata.name && $0.metadata.id != volume.metadata.id
             }) { ledger.abandon(volume.metadata.name) }
+            for name in stored.reused { ledger.abandon(name) }
+            stored.noteRestore()
             mayHaveLeaks = true
             for member in records.members { try await apply(.start, to: member) }
             try await fleet.pass(.seconds(10))
@@ -151,13 +157,17 @@ struct Operator {
         }
     }
 
-    private func checkBackups() async throws {
+    private mutating func checkBackups() async throws {
         try backups.checkSchedules(records)
         let claimants = records.machines.filter { machine in
             machine.isBackedUp && records.host(machine.status.node).flatMap { hosts[$0]?.isHealthy } == true
         }
-        guard !claimants.isEmpty, let stored = try await listBackups() else { return }
-        for machine in claimants { try backups.check(machine, in: records, against: stored) }
+        let hasBackups: Bool =
+            records.machines.contains { $0.spec.backups != nil }
+            || records.stackRecords.contains { $0.status.operation != nil }
+        guard hasBackups || !claimants.isEmpty, let listed = try await listBackups() else { return }
+        for machine in claimants { try backups.check(machine, in: records, against: listed) }
+        try await checkStore(listed)
     }
 
     /// Observes the cluster until a check passes. Without a quorum only double runs are looked for.
@@ -202,9 +212,13 @@ struct Operator {
             else { continue }
             for (serial, disk) in records.disks(of: machine) {
                 guard let marker = markers[serial] else { continue }
+                guard marker != StoreCheck.foreignMarker else {
+                    throw Violation(.separatesSeries, "\(disk) has the data of a second cluster")
+                }
                 try ledger.check(marker, on: disk, of: machine.metadata.name, at: fleet.now)
             }
         }
+        stored.observe(new, ledger, at: fleet.now)
         try trash.observe(new, after: old, ledger, at: start)
         for name in unfinished.flatMap(new.belongings) { trash.dispose(of: name) }
         return true

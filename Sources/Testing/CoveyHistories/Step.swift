@@ -40,6 +40,23 @@ struct Step: Sendable, CustomStringConvertible {
         let isFinal: Bool
     }
 
+    enum StackRestore: Equatable, Sendable {
+        case copying(String)
+        case keepingExisting
+        case replacing
+
+        /// The name of the copy; nil in place.
+        var copy: String? { if case .copying(let name) = self { name } else { nil } }
+
+        var options: [String] {
+            switch self {
+            case .copying(let name): ["--as", name]
+            case .keepingExisting: ["--keep-existing"]
+            case .replacing: ["--replace"]
+            }
+        }
+    }
+
     /// Stands for the path of a replacement's file.
     static let file = "FILE"
     /// The one name that is used again. Its root disk is not followed.
@@ -56,6 +73,11 @@ struct Step: Sendable, CustomStringConvertible {
         case apply(StackFile)
         /// Restores the volumes of one of the backups over the live ones.
         case restoreVolumes(choice: Int, discards: Bool)
+        case backUpStack(String)
+        /// Restores this cluster's newest backup of a stack, and first makes one if there is none.
+        case restoreStack(String, StackRestore)
+        /// The same on a second cluster, which runs for one period of its schedule.
+        case restoreElsewhere(String)
         /// Restores one of the entries of the host's trash, or purges it if there is no name.
         case takeFromTrash(choice: Int, as: String?)
         /// Creates a tenant with a volume, and removes both.
@@ -93,6 +115,9 @@ struct Step: Sendable, CustomStringConvertible {
         case .apply(let file): ["apply", "--replace", "--prune", "-f", "\(file.stack).yaml"]
         case .restoreVolumes(let choice, let discards):
             ["backup", "restore", "BACKUP-\(choice)", "--replace"] + (discards ? ["--discard"] : [])
+        case .backUpStack(let stack): ["backup", "create", "--stack", stack]
+        case .restoreStack(let stack, let mode): ["backup", "restore", "--stack", stack] + mode.options
+        case .restoreElsewhere(let stack): ["backup", "restore", "--stack", stack]
         case .takeFromTrash(let choice, let name?): ["trash", "restore", "ENTRY-\(choice)", "--as", name]
         case .takeFromTrash(let choice, nil): ["trash", "purge", "ENTRY-\(choice)"]
         case .removeTenant(let name): ["tenant", "rm", name]
@@ -123,6 +148,7 @@ struct Step: Sendable, CustomStringConvertible {
         case .lose: "\(host): power off, never to return"
         case .launch: "\(command) &"
         case .interrupt(_, _, _, let victim, let delay): "\(command)  # \(victim) loses power at point \(delay)"
+        case .restoreElsewhere: "\(command)  # on a second cluster, which then runs for a period"
         case .shutDown: "\(command); poweroff"
         case .restore: "\(command)  # with all daemons stopped"
         case .replace(let replacement):
@@ -132,7 +158,7 @@ struct Step: Sendable, CustomStringConvertible {
                 } ?? "")
         case .apply(let file): "\(command)  # \(file)"
         case .covey, .drain, .remove, .recover, .join, .backUp, .addStore, .removeStore, .feed, .restoreVolumes,
-            .takeFromTrash, .removeTenant, .cancelOperation, .leave:
+            .takeFromTrash, .removeTenant, .cancelOperation, .leave, .backUpStack, .restoreStack:
             command
         }
     }

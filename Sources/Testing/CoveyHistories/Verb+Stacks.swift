@@ -54,17 +54,42 @@ extension Verb {
                     + "--disk \(draw.materials.diskMebibytes * 2)M --volume \(volume.metadata.name):/data \(try draw.image())"
             )
         },
-        Verb("backup create --stack", 2, "Backups/CreateStack") {
-            try $0.covey("backup create --stack \(try $0.stack())")
+        Verb("backup create --stack", 3, "Backups/CreateStack", essential: true) { draw in
+            let stack: String = try draw.stackToSave()
+            return try draw.step(.backUpStack(stack))
         },
-        Verb("backup schedule --stack", 1, "Backups/ScheduleStack") { draw in
-            try draw.covey("backup schedule --stack \(try draw.stack()) --every 2m --keep \(BackupCheck.keep)")
+        Verb("backup schedule --stack", 3, "Backups/ScheduleStack") { draw in
+            try draw.require(draw.records.stackRecords.allSatisfy { $0.spec.backups == nil })
+            let stack: String = try draw.stackToSave()
+            return try draw.covey("backup schedule --stack \(stack) --every 2m --keep \(BackupCheck.keep)")
         },
-        Verb("backup restore --stack", 4, "Backups/RestoreStack") { draw in
+        Verb("wait for a stack's backup", 2, essential: true) { draw in
+            try draw.require(draw.records.stackRecords.contains { $0.spec.backups != nil })
+            return try draw.step(.wait(seconds: 130))
+        },
+        Verb("backup restore --stack", 3, "Backups/RestoreStack") { draw in
             try draw.require(draw.records.machines.count < 6 && draw.records.volumes.count < 5)
-            let stacks = draw.records.stackRecords.filter { $0.status.backup.lastBackup != nil }.map(\.metadata.name)
-            let stack = try draw.pick(stacks.sorted())
-            return try draw.covey("backup restore --stack \(stack) --as \(draw.name("second"))")
+            let stack: String = try draw.pick(draw.savedStacks.sorted())
+            let copy: String = draw.name("second")
+            return try draw.step(.restoreStack(stack, .copying(copy)))
+        },
+        Verb("backup restore --stack --replace", 3) { draw in
+            let stack: String = try draw.pick(draw.savedStacks.sorted())
+            return try draw.step(.restoreStack(stack, .replacing))
+        },
+        Verb("backup restore --stack --keep-existing", 4) { draw in
+            let stack: String = try draw.pick(draw.savedStacks.sorted())
+            let record: StackRecord? = draw.records.stackRecords.first { $0.metadata.name == stack }
+            let hasLoss: Bool = record?.status.lost.isEmpty != true
+            try draw.require(draw.chance(hasLoss ? 100 : 30))
+            return try draw.step(.restoreStack(stack, .keepingExisting))
+        },
+        Verb("backup restore --stack on a second cluster", 3) { draw in
+            try draw.require(!draw.hasUsedSecondCluster)
+            let stack: String = try draw.pick(draw.savedStacks.sorted())
+            let step: Step = try draw.step(.restoreElsewhere(stack))
+            draw.hasUsedSecondCluster = true
+            return step
         },
         Verb("stack set --idle", 2, "Stacks/Update") { draw in
             try draw.covey("stack set \(try draw.stack()) --idle \(try draw.pick(["20s", "2m", "none"]))")
@@ -85,6 +110,13 @@ extension Draw {
             file.foreign = (volume.metadata.name, volume.spec.size.bytes >> 20)
         }
         return file
+    }
+
+    fileprivate mutating func stackToSave() throws -> String {
+        try require(materials.isSimulated)
+        let name: String = try stack()
+        savedStacks.insert(name)
+        return name
     }
 
     fileprivate mutating func stack() throws -> String {
