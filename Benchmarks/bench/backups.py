@@ -9,12 +9,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 from .daemon import Daemon
-from .figures import Figure, against
+from .figures import Figure, against, alone
 from .forks import longest_silence, timed
 
 LIMIT = 1800
 # The random data in the volume of the large backups.
 MEBIBYTES = 1024
+# The files of the large directory, each with 4 KiB of random data.
+FILES = 100_000
 
 
 class FirstBackup(NamedTuple):
@@ -63,12 +65,39 @@ def restic_alone(daemon: Daemon, restic: list[str]) -> float:
     archive = Path(daemon.folder, "disks.tar")
     with archive.open("wb") as file:
         subprocess.run([*restic, "dump", "--path", "/disks.tar", "latest", "/disks.tar"], stdout=file, check=True)
-    new_store(daemon)
-    start = time.monotonic()
-    subprocess.run([*restic, "backup", str(archive)], check=True, timeout=LIMIT)
-    seconds = time.monotonic() - start
+    seconds = restic_backup(daemon, archive)
     archive.unlink()
     return seconds
+
+
+def restic_backup(daemon: Daemon, path: Path) -> float:
+    """The seconds that restic takes for a file or a directory, into an empty store."""
+    restic = new_store(daemon)
+    start = time.monotonic()
+    subprocess.run([*restic, "backup", str(path)], check=True, timeout=LIMIT)
+    return time.monotonic() - start
+
+
+def backup_directories(daemon: Daemon, rounds: int, programs: str) -> list[Figure]:
+    """covey backup create of a running VM that shares a directory of many files: its time, and the guest's silence."""
+    directory = Path(daemon.folder, "files")
+    for number in range(FILES):
+        file = directory / str(number // 100) / str(number)
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_bytes(os.urandom(4096))
+    daemon.run("vm", "create", "--name", "files", "--memory", "128M", "--share", f"{directory}:/data", "busybox")
+    ours, theirs, silences = [], [], []
+    for _ in range(rounds):
+        ours.append(first_backup(daemon, "files").seconds)
+        theirs.append(restic_backup(daemon, directory))
+        silences.append(longest_silence(daemon, "files", "backup", "create", "files"))
+        daemon.run("backup", "ls")
+    daemon.run("vm", "rm", "-f", "files")
+    shutil.rmtree(directory)
+    return [
+        against("backup-directory", ours, theirs, "s", "restic alone", goal="≤ 1.2"),
+        alone("backup-directory-silence", silences, "ms"),
+    ]
 
 
 def backups(daemon: Daemon, rounds: int, programs: str) -> list[Figure]:
@@ -77,7 +106,7 @@ def backups(daemon: Daemon, rounds: int, programs: str) -> list[Figure]:
     create_vm(daemon, "small", "1G", 1)
     create_vm(daemon, "empty", "100G", 1)
     daemon.run("vm", "create", "--name", "plain", "--memory", "128M", "busybox")
-    pairs: dict[str, list[tuple[float, float]]] = {"first": [], "empty": [], "memory": [], "silence": []}
+    pairs: dict[str, list[tuple[float, float]]] = {"first": [], "empty": [], "memory": [], "silence": [], "size": []}
     for number in range(rounds):
         empty = first_backup(daemon, "empty")
         small = first_backup(daemon, "small")
@@ -89,11 +118,14 @@ def backups(daemon: Daemon, rounds: int, programs: str) -> list[Figure]:
         daemon.run("backup", "ls")
         during_snapshot = longest_silence(daemon, "plain", "snapshot", "create", "plain", f"s{number}")
         pairs["silence"].append((during_backup, during_snapshot))
+        pairs["size"].append((during_backup, longest_silence(daemon, "small", "backup", "create", "small")))
+        daemon.run("backup", "ls")
     daemon.run("vm", "rm", "-f", "large", "small", "empty", "plain")
     daemon.run("volume", "rm", "--purge", "large", "small", "empty")
     references = [
-        ("first", "s", "restic alone", "≤ 1.3"), ("empty", "s", "a 1G volume", "1"),
+        ("first", "s", "restic alone", "≤ 1.2"), ("empty", "s", "a 1G volume", "1"),
         ("memory", "MiB", "a backup of 1 MiB", "1"), ("silence", "ms", "a snapshot", "≤ 1"),
+        ("size", "ms", "the silence with 1 MiB", "1"),
     ]
     return [
         against(f"backup-{name}", [ours for ours, _ in pairs[name]], [theirs for _, theirs in pairs[name]], unit,

@@ -6,7 +6,7 @@ import tempfile
 import time
 
 from .access import access, flood
-from .backups import backups
+from .backups import backup_directories, backups
 from .cluster import cluster_port, failover, forwarding, overlay, placements, scheduler
 from .costs import start_cost
 from .density import interfaces, stopped_vms
@@ -149,6 +149,7 @@ SUITES = {
     "snapshot-pause": (snapshot_pause, True, False),
     "removals": (removals, True, False),
     "backups": (backups, True, False),
+    "backup-directories": (backup_directories, True, False),
     "stopped-vms": (stopped_vms, False, False),
     "interfaces": (interfaces, False, True),
     "pull": (pull, True, False),
