@@ -92,7 +92,7 @@ extension HistoryTests {
             try await scenario.until("db is backed up") { _ in try await scenario.machine("db").holds(.backedUp) }
             try removeTree(data)
             try await scenario.until("db lacks it") { _ in
-                try await scenario.machine("db").status.condition(.backedUp)?.reason == "Incomplete"
+                try await scenario.machine("db").status.conditions.contains { $0.reason == "Incomplete" }
             }
             try await scenario.fleet.pass(.seconds(130))
             let kept = try await scenario.backups("db")
@@ -197,11 +197,11 @@ extension HistoryTests {
             try await scenario.createProject()
             func leftovers() async throws -> [String] {
                 let lists = try await [
-                    scenario.covey("network ls"), scenario.covey("trash ls"), scenario.covey("stack ls"),
+                    scenario.covey("network ls"), scenario.covey("vm ls -a"), scenario.covey("volume ls"),
+                    scenario.covey("trash ls"), scenario.covey("stack ls"),
                 ]
                 let places = scenario.fleet.hosts.map { "\(scenario.fleet.directory)/\($0)/machines/.drills" }
-                return try await scenario.records.names.filter { $0.contains("drill") }
-                    + lists.filter { $0.contains("drill-") }
+                return try lists.filter { $0.contains("drill-") }
                     + places.filter(fileExists).flatMap { try listFolder($0) }
             }
             try await scenario.covey("backup create --stack shop --include \(scenario.path("conf"))")

@@ -1,5 +1,6 @@
 internal import CoveyModel
 internal import CoveyRepositories
+internal import CoveySystem
 
 /// Finds what the names of `--include` and `--exclude` mean. One that means nothing is refused, since it is a mistake.
 struct ScopeNames: Sendable {

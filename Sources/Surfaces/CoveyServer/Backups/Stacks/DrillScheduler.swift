@@ -1,5 +1,6 @@
 internal import CoveyModel
 internal import CoveyRepositories
+internal import CoveyStorage
 internal import CoveySystem
 internal import GRPCCore
 internal import Logging

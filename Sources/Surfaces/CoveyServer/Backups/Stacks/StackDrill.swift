@@ -78,7 +78,7 @@ struct StackDrill: Sendable {
             progress(OperationStage(name: "waiting until all is ready", state: .running))
             try await settle(plan)
             if let check, let target { try await run(check, in: target, of: plan.names.stack) }
-        } catch let error as CoveyError where error.code != .cancelled && !error.isOutage {
+        } catch let error as CoveyError where ![.cancelled, .unavailable, .outcomeUnknown].contains(error.code) {
             let id: BackupID = plan.archive.backup.id
             // The copy's names mean nothing once it is gone.
             let message: String = plan.workloads.reduce(error.message) {
@@ -164,7 +164,7 @@ struct StackDrill: Sendable {
                 try await repositories.stacks.change(tenant, name) { record in
                     record.spec.fork?.expiresAt = repositories.now().advanced(by: Self.lease)
                 }
-            } catch let error as CoveyError where error.isOutage {
+            } catch let error as CoveyError where [.unavailable, .outcomeUnknown].contains(error.code) {
                 // The lease outlasts a short one.
             }
         }
