@@ -61,7 +61,8 @@ extension HistoryTests {
             #expect(try await scenario.machine("t-db").spec.shares.map(\.hostPath) == ["\(data).t", conf])
             #expect(try scenario.text("data.t/rows") == "one")
             #expect(try await scenario.covey("network inspect t-default").contains("closed"))
-            let intruder = "vm create --name x \(Scenario.size) --label covey.stack=t --share \(data):/data img"
+            let intruder =
+                "vm create --name x \(Scenario.size) --label covey.stack=t --network t-default --share \(data):/data img"
             #expect(try await scenario.attempt(intruder).error.contains("original's directory"))
             try await scenario.covey("stack rm t --volumes")
             try await scenario.covey(
@@ -197,7 +198,7 @@ extension HistoryTests {
             try await scenario.createProject()
             func leftovers() async throws -> [String] {
                 let lists = try await [
-                    scenario.covey("network ls"), scenario.covey("vm ls -a"), scenario.covey("volume ls"),
+                    scenario.covey("network ls"), scenario.covey("vm ls"), scenario.covey("volume ls"),
                     scenario.covey("trash ls"), scenario.covey("stack ls"),
                 ]
                 let places = scenario.fleet.hosts.map { "\(scenario.fleet.directory)/\($0)/machines/.drills" }

@@ -99,6 +99,45 @@ struct ResticTests {
         }
     }
 
+    @Test("an archive that is begun early is stored only with its rest, and is listed as its manifest says")
+    func early() async throws {
+        try await withDirectory { directory in
+            let restic = Restic(scratch: "\(directory)/scratch")
+            let store = try access("\(directory)/store")
+            _ = try await restic.prepare(store)
+            let (backup, manifest) = try backup()
+            var begun = backup
+            begun.size = ByteCount(0)
+            // It fills the pipe, so restic is reading when it has been written.
+            let head = [UInt8](repeating: 1, count: 4 << 20)
+            let (written, signal) = AsyncStream<Void>.makeStream()
+            let failure = CoveyError(.conflict, "the disk is gone")
+            await #expect(throws: failure) {
+                try await restic.write(begun, to: store) {
+                    try writeAll($0, head)
+                    signal.finish()
+                } rest: {
+                    for await _ in written {}
+                    throw failure
+                }
+            }
+            #expect(try listFolder("\(directory)/store/snapshots") + listFolder("\(directory)/store/locks") == [])
+
+            try await restic.write(begun, to: store) {
+                try writeAll($0, head)
+            } rest: {
+                { try writeAll($0, [2]) }
+            }
+            try await restic.write(backup, to: store, manifest: manifest)
+            let listed = try #require(try await restic.list(store).backups.first)
+            let bytes = Mutex<[UInt8]>([])
+            try await restic.read(listed, from: store) { pipe in
+                while let part = try readSome(pipe), !part.isEmpty { bytes.withLock { $0 += part } }
+            }
+            #expect(listed.backup == backup && bytes.withLock { $0 } == head + [2])
+        }
+    }
+
     @Test("a read that meets a deletion is repeated, and a backup that has gone is not a damaged one")
     func duringRetention() async throws {
         try await withDirectory { directory in

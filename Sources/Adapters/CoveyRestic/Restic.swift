@@ -14,6 +14,7 @@ package struct Restic: BackupEngine {
     private struct Format: Decodable { var version: Int }
 
     private static let largestOutput = 64 << 20
+    private static let handOverMicroseconds: UInt32 = 10_000
     private static let mostReads: Int = 3
     private static let deletionLimit: Duration = .seconds(600)
 
@@ -58,14 +59,43 @@ package struct Restic: BackupEngine {
     }
 
     package func write(_ backup: Backup, to access: BackupAccess, archive: @escaping PipeTransfer) async throws {
-        try await save(.archive, of: backup, to: access, archive)
+        try await save(.archive, of: backup, to: access, .input(archive))
+    }
+
+    package func write(
+        _ backup: Backup, to access: BackupAccess, head: @escaping PipeTransfer,
+        rest: @escaping @Sendable () async throws -> PipeTransfer
+    ) async throws {
+        let remainder: Guarded<Result<PipeTransfer, any Error>?> = Guarded(nil)
+        let whole: PipeTransfer = { pipe in
+            try head(pipe)
+            while true {
+                if let known = remainder.use({ $0 }) { return try known.get()(pipe) }
+                usleep(Self.handOverMicroseconds)
+            }
+        }
+        try await withThrowingDiscardingTaskGroup { group in
+            group.addTask {
+                do {
+                    let transfer: PipeTransfer = try await rest()
+                    remainder.use { $0 = .success(transfer) }
+                } catch {
+                    remainder.use { $0 = .failure(error) }
+                    throw error
+                }
+            }
+            group.addTask {
+                try await save(
+                    .archive, of: backup, to: access, .input(whole, isWaiting: { remainder.use { $0 == nil } }))
+            }
+        }
     }
 
     package func write(_ backup: Backup, to access: BackupAccess, manifest: some VersionedManifest) async throws {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .prettyPrinted]
         let text = Array(try encoder.encode(manifest))
-        try await save(.manifest, of: backup, to: access) { try writeAll($0, text) }
+        try await save(.manifest, of: backup, to: access, .input({ try writeAll($0, text) }))
     }
 
     package func manifest<Manifest: VersionedManifest>(
@@ -124,13 +154,13 @@ package struct Restic: BackupEngine {
     }
 
     private func save(
-        _ part: SnapshotTags.Part, of backup: Backup, to access: BackupAccess, _ content: @escaping PipeTransfer
+        _ part: SnapshotTags.Part, of backup: Backup, to access: BackupAccess, _ content: ResticProcess.Pipe
     ) async throws {
         let arguments =
             ["backup", "--stdin", "--stdin-filename", part.file, "--host", "covey", "--force"]
             + SnapshotTags.tags(of: backup, part).flatMap { ["--tag", $0] }
         _ = try await explained(access) {
-            try await commands.runLocking(arguments, access, .input(content), patience: .seconds(1800))
+            try await commands.runLocking(arguments, access, content, patience: .seconds(1800))
         }
     }
 

@@ -8,7 +8,8 @@ internal import Synchronization
 final class ResticProcess: Sendable {
     /// What is connected to restic's standard input or output.
     enum Pipe: Sendable {
-        case input(PipeTransfer)
+        /// While its writer is waiting for its own data, restic has not stalled.
+        case input(PipeTransfer, isWaiting: @Sendable () -> Bool = { false })
         case output(PipeTransfer)
     }
 
@@ -43,7 +44,7 @@ final class ResticProcess: Sendable {
         let restic = try await onThread { try ResticProcess(plan, pipe) }.get()
         async let transferred = onThread { try restic.transfer(pipe) }
         let outcome = await withTaskCancellationHandler {
-            await onThread { try restic.supervise() }
+            await onThread { try restic.supervise(pipe) }
         } onCancel: {
             restic.stop(after: .zero)
         }
@@ -103,7 +104,7 @@ final class ResticProcess: Sendable {
         guard let descriptor = stream.withLock({ $0?.raw }) else { return }
         do {
             switch pipe {
-            case .input(let body), .output(let body): try body(descriptor)
+            case .input(let body, _), .output(let body): try body(descriptor)
             case nil: break
             }
         } catch {
@@ -114,7 +115,7 @@ final class ResticProcess: Sendable {
     }
 
     /// Blocks until restic has exited, and stops it if it is asked to or makes no progress.
-    private func supervise() throws -> Outcome {
+    private func supervise(_ pipe: Pipe?) throws -> Outcome {
         var text: [UInt8] = []
         var waits = [errors.raw, process.raw].map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) }
         let start = ContinuousClock.now
@@ -150,6 +151,7 @@ final class ResticProcess: Sendable {
             // Without I/O accounting in the kernel, a stall cannot be told from progress.
             let bytes = transferredBytes() ?? progress.bytes + Self.leastProgress
             if bytes - progress.bytes >= Self.leastProgress { progress = (bytes, now) }
+            if case .input(_, let isWaiting) = pipe, isWaiting() { progress.at = now }
             if now - progress.at > Self.stallLimit {
                 verdict = .abandoned(ResticFailure(stalledFor: Self.stallLimit, errors: text))
             }

@@ -83,7 +83,10 @@ enum SnapshotTags {
             guard let (backup, part) = read(snapshot.tags ?? [], store: store) else { continue }
             switch part {
             case .archive: found[backup.id, default: StoredBackup(backup)].archive = snapshot.id
-            case .manifest: found[backup.id, default: StoredBackup(backup)].manifest = snapshot.id
+            case .manifest:
+                found[backup.id, default: StoredBackup(backup)].manifest = snapshot.id
+                // The archive may have been begun before its size and its instant were known.
+                found[backup.id]?.backup = backup
             }
         }
         return found.values.sorted { ($0.backup.takenAt, $0.backup.id) < ($1.backup.takenAt, $1.backup.id) }

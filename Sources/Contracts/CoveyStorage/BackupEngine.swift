@@ -45,7 +45,14 @@ package protocol BackupEngine: Sendable {
     /// Stores a backup's archive. `archive` may be called again, and then starts from the beginning.
     func write(_ backup: Backup, to access: BackupAccess, archive: @escaping PipeTransfer) async throws
 
-    /// Stores a backup's manifest, which must come last.
+    /// The same for an archive of which only the beginning exists yet. `rest` is called once, and returns when it can
+    /// write the remainder.
+    func write(
+        _ backup: Backup, to access: BackupAccess, head: @escaping PipeTransfer,
+        rest: @escaping @Sendable () async throws -> PipeTransfer
+    ) async throws
+
+    /// Stores a backup's manifest, which must come last. A list has the `backup` that it was stored with.
     func write(_ backup: Backup, to access: BackupAccess, manifest: some VersionedManifest) async throws
 
     /// Errors: also ``ErrorCode/unsupported`` for a newer format.

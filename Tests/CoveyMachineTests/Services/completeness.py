@@ -34,8 +34,8 @@ FILE = f"""name: shop
 services:
   db:
     image: pg
-    command: [postgres-entrypoint.sh, postgres]
-    environment: {ENVIRONMENT | {"POSTGRES_HOST_AUTH_METHOD": "trust", "POSTGRES_PASSWORD": "unused"}}
+    command: [sh, -c, "chown postgres {DATA}; chmod 700 {DATA}; exec postgres-entrypoint.sh postgres"]
+    environment: {ENVIRONMENT | {"PGDATA": DATA, "POSTGRES_PASSWORD": "unused"}}
     volumes: ["./pgdata:{DATA}"]
     stop_signal: SIGINT
     healthcheck: {{ test: [CMD, pg_isready, -h, 127.0.0.1], interval: 2s, retries: 100 }}
@@ -78,6 +78,8 @@ class Hosts(unittest.TestCase):
         """Makes new hosts of them, on which the user has an empty home."""
         for node in nodes:
             run(script("off", node), None)
+            # Its boot ID would be mounted into /proc, and virtiofsd cannot mount a /proc that hides something.
+            (DIRECTORY / f"{node}.boot").unlink(missing_ok=True)
         for line in sorted(Path("/proc/self/mountinfo").read_text().splitlines(), reverse=True):
             if line.split()[4].startswith(f"{DIRECTORY}/"):
                 run(["umount", "-l", line.split()[4]])
@@ -122,12 +124,12 @@ class Hosts(unittest.TestCase):
 
 class Shop(Hosts):
     def query(self, sql, database="shop-db-1"):
-        return self.user(f"covey exec {database} -- psql -h 127.0.0.1 -U postgres -tAc {shlex.quote(sql)}")
+        return self.user(f"covey exec {database} -- psql -U postgres -tAc {shlex.quote(sql)}")
 
     def owners(self):
         """On the host, and as the guests see them."""
-        inside = f"covey exec shop-db-1 -- stat -c '%u:%g %a' {DATA} {DATA}/db {DATA}/db/global/pg_control"
-        paths = (PROJECT, PROJECT / "pgdata", PROJECT / "pgdata/db", PROJECT / "pgdata/db/PG_VERSION")
+        inside = f"covey exec shop-db-1 -- stat -c '%u:%g %a' {DATA} {DATA}/base {DATA}/global/pg_control"
+        paths = (PROJECT, PROJECT / "pgdata", PROJECT / "pgdata/base", PROJECT / "pgdata/PG_VERSION")
         return self.user(inside), [(path.stat().st_uid, path.stat().st_gid) for path in paths]
 
     def uploads(self):
@@ -136,7 +138,7 @@ class Shop(Hosts):
     def create(self):
         covey(f"image register -q pg {os.environ['SOFTWARE']} --init none")
         hosts.add_image("site")
-        self.user(f"mkdir -p shop/pgdata; cd shop; cat >compose.yaml <<'END'\n{FILE}END\ndocker-compose up -d")
+        self.user(f"mkdir -p shop/pgdata; cd shop; cat >compose.yaml <<'END'\n{FILE}END\ndocker-compose up -d --wait")
         eventually(lambda: self.query("create table t (n serial primary key)"))
         self.user("covey exec shop-web-1 -- sh -c 'for n in 1 2 3; do echo $n >/uploads/$n.jpg; done; chown 33:34 /uploads/2.jpg'")
 
@@ -178,7 +180,7 @@ class Shop(Hosts):
         self.query("drop table t")
         self.user("cd shop; covey backup restore --stack shop --replace --dir ./pgdata=./pgdata")
         eventually(lambda: int(self.query("select count(*) from t")) >= committed)
-        self.assertTrue((PROJECT / "pgdata.aside-1/db/PG_VERSION").exists())
+        self.assertTrue((PROJECT / "pgdata.aside-1/PG_VERSION").exists())
 
     def test_cluster(self):
         hosts.form()
@@ -202,14 +204,14 @@ class Shop(Hosts):
         covey(f"kernel import {os.environ['KERNEL']} --name old")
         self.add_store(store)
         self.create()
-        check = "--in db -- psql -h 127.0.0.1 -U postgres -c 'select count(*) from t'"
+        check = "--in db -- psql -U postgres -c 'select count(*) from t'"
         self.user("covey backup create --stack shop")
         self.user(f"covey backup verify --stack shop --boot {check}")
         self.assertIn("does not exist", self.user(f"covey backup verify --stack shop --boot {check.replace('from t', 'from u')}", 1))
         self.await_alert("CoveyStackDrillFailed", "firing", "exited with 1")
 
         # The running server has read its settings already.
-        settings = f"{DATA}/db/postgresql.conf"
+        settings = f"{DATA}/postgresql.conf"
         self.user(f"covey exec shop-db-1 -- sh -c 'echo broken = = >>{settings}'")
         self.user("covey backup verify --stack shop --boot")
         self.await_alert("CoveyStackDrillFailed", "resolved")

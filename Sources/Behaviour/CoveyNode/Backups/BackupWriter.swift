@@ -39,27 +39,53 @@ struct BackupWriter: Sendable {
             request.scope, schedule: machine.spec.backups, isScheduled: request.scheduled)
         let location: BackupLocation = access.store.spec.location
         return try await DirectoryCopies.with(of: [machine], scope, for: location, services) { directories in
+            let early: EarlyUpload? = try await beginUpload(of: machine, as: id, to: access)
             func store(_ disks: CopiedDisks) async throws -> Written {
                 try node.faults.reach("backup.copied")
                 progress(OperationStage(name: "copy", state: .done))
                 let backup: Backup = try await upload(
-                    disks, directories.result(for: disks.machine), as: id, scheduled: request.scheduled, to: access
+                    disks, directories.result(for: disks.machine), as: id, scheduled: request.scheduled, to: access,
+                    after: early
                 ) { report("upload", $0, $1) }
                 return Written(backup: backup, machine: disks.machine, location: location)
             }
-            guard directories.needsPause else {
-                return try await copies.withCopies(
-                    of: request.machine, .all, progress: { report("copy", $0, $1) }, store)
-            }
             var written: Written?
-            try await GroupCopy(
-                copies: copies, machines: [request.machine], volumes: [], meet: { _ in }, whilePaused: directories.fix
-            ).withCopies { group in
-                for disks in group.machines { written = try await store(disks) }
+            do {
+                if directories.needsPause {
+                    try await GroupCopy(
+                        copies: copies, machines: [request.machine], volumes: [], meet: { _ in },
+                        whilePaused: directories.fix
+                    ).withCopies { group in
+                        for disks in group.machines { written = try await store(disks) }
+                    }
+                } else {
+                    written = try await copies.withCopies(
+                        of: request.machine, .all, progress: { report("copy", $0, $1) }, store)
+                }
+            } catch {
+                await early?.end()
+                throw error
             }
             guard let written else { throw CoveyError(.internalError, "the VM's disks were not copied") }
             return written
         }
+    }
+
+    /// Nil for a VM that may not have its kernel yet.
+    private func beginUpload(of machine: VirtualMachine, as id: BackupID, to access: BackupAccess) async throws
+        -> EarlyUpload?
+    {
+        guard machine.hasOwnDisk, let kernelID = machine.spec.kernelID,
+            let kernel = try await ifFound({ try await host.kernels.kernel(kernelID) })
+        else { return nil }
+        let head: BackupArchive = try await node.pool.run {
+            try BackupArchive([(BackupArchive.kernel, kernel.elf), (BackupArchive.modules, kernel.tools)])
+        }
+        var backup: Backup = Backup(
+            id: id, store: access.store.metadata.name, vm: machine.metadata.name, vmID: machine.metadata.id,
+            tenant: machine.metadata.tenant, takenAt: node.clock.now(), size: head.size, scheduled: false)
+        backup.join(seriesOf: machine, in: access.store.metadata.id)
+        return EarlyUpload(backup, head: head, of: kernelID, to: access, engine: try host.backupEngine())
     }
 
     /// Stores a VM's copied disks, and then its manifest.
@@ -67,12 +93,13 @@ struct BackupWriter: Sendable {
     func upload(
         _ disks: CopiedDisks, _ directories: CopiedDirectories, as id: BackupID, scheduled: Bool = false,
         stack: StackBackupPart? = nil,
-        to access: BackupAccess, progress: @escaping DiskCopies.Progress = { _, _ in }
+        to access: BackupAccess, after early: EarlyUpload? = nil, progress: @escaping DiskCopies.Progress = { _, _ in }
     ) async throws -> Backup {
         let engine = try host.backupEngine()
-        let (manifest, archive) = try await describe(disks, directories)
+        // The members of a stack may share the copy of a volume.
+        let (manifest, head, archive) = try await describe(disks, directories, consumes: stack == nil)
         let metadata = disks.machine.metadata
-        let size = archive.size
+        let size: ByteCount = ByteCount(head.size.bytes + archive.size.bytes)
         var backup = Backup(
             id: id, store: access.store.metadata.name, vm: metadata.name, vmID: metadata.id, tenant: metadata.tenant,
             takenAt: disks.takenAt, size: size, scheduled: scheduled)
@@ -83,7 +110,18 @@ struct BackupWriter: Sendable {
         }
         backup.holds = written + directories.copies.map { BackupItem(.directory, $0.directory.path, id: "\(node.id)") }
         backup.lacks = directories.lacks
-        try await engine.write(backup, to: access) { try archive.write(to: $0) { progress($0, size.bytes) } }
+        let rest: PipeTransfer = { [sent = head.size.bytes] pipe in
+            try archive.write(to: pipe) { progress(sent + $0, size.bytes) }
+        }
+        if let early, early.kernel == disks.machine.spec.kernelID {
+            try await early.finish(with: rest)
+        } else {
+            await early?.end()
+            try await engine.write(backup, to: access) { pipe in
+                try head.writeFiles(to: pipe) { progress($0, size.bytes) }
+                try rest(pipe)
+            }
+        }
         try await engine.write(backup, to: access, manifest: manifest)
         return backup
     }
@@ -139,8 +177,9 @@ struct BackupWriter: Sendable {
         try await repositories.backupStores.access(to: repositories.backupStores.single(store, in: tenant))
     }
 
-    private func describe(_ disks: CopiedDisks, _ directories: CopiedDirectories) async throws -> (
-        BackupManifest, BackupArchive
+    /// Returns the manifest, the beginning of the archive with the kernel, and the rest of that.
+    private func describe(_ disks: CopiedDisks, _ directories: CopiedDirectories, consumes: Bool) async throws -> (
+        BackupManifest, BackupArchive, BackupArchive
     ) {
         let spec = disks.machine.spec
         guard let root = disks.root, let imageID = spec.imageID, let kernelID = spec.kernelID else {
@@ -148,10 +187,7 @@ struct BackupWriter: Sendable {
         }
         let image = try await repositories.images.get(imageID)
         let kernel = try await host.kernels.kernel(kernelID)
-        var files = [
-            (name: BackupArchive.kernel, path: kernel.elf), (BackupArchive.modules, kernel.tools),
-            (BackupArchive.root, root),
-        ]
+        var files = [(name: BackupArchive.root, path: root)]
         var volumes: [BackupVolume] = []
         for mount in spec.declaredVolumes {
             guard let id = mount.volumeID, let path = disks.volumes[id] else { continue }
@@ -171,9 +207,13 @@ struct BackupWriter: Sendable {
             contents: contents, architecture: image.spec.architecture, machine: disks.machine,
             configuration: image.status.configuration, kernelDigest: kernel.digest, networks: networks)
         manifest.scope = directories.scope
-        return (
-            manifest, try await node.pool.run { [files] in try BackupArchive(files, directories: directories.copies) }
-        )
+        return try await node.pool.run { [files, manifest] in
+            (
+                manifest,
+                try BackupArchive([(BackupArchive.kernel, kernel.elf), (BackupArchive.modules, kernel.tools)]),
+                try BackupArchive(files, directories: directories.copies, consumes: consumes)
+            )
+        }
     }
 
     private func size(of path: String) async throws -> ByteCount {

@@ -44,9 +44,21 @@ package final class SimulatedBackupEngine: BackupEngine {
         }
     }
 
+    package func write(
+        _ backup: Backup, to access: BackupAccess, head: @escaping PipeTransfer,
+        rest: @escaping @Sendable () async throws -> PipeTransfer
+    ) async throws {
+        let remainder: PipeTransfer = try await rest()
+        try await write(backup, to: access) { pipe in
+            try head(pipe)
+            try remainder(pipe)
+        }
+    }
+
     package func write(_ backup: Backup, to access: BackupAccess, manifest: some VersionedManifest) async throws {
         try await beforeManifest.callback?()
         change(backup, in: access) { entry in
+            entry.stored.backup = backup
             entry.stored.manifest = "manifest"
             entry.manifest = manifest
         }
