@@ -48,8 +48,10 @@ import Testing
             try restore(try join(parts, in: scratch), to: "\(scratch.path)/copy\(round)")
             #expect(try await listing("\(scratch.path)/copy\(round)") == listing(source), "round \(round)")
             let edits = (0..<5).map { _ in
-                let (from, to) = (Int.random(in: 0..<30, using: &random), Int.random(in: 0..<30, using: &random))
-                let (old, new) = ("\(from % 3)/\(from)", "\(to % 3)/\(to)")
+                let from = Int.random(in: 0..<30, using: &random)
+                let to = Int.random(in: 0..<30, using: &random)
+                let old = "\(from % 3)/\(from)"
+                let new = "\(to % 3)/\(to)"
                 let choices = [
                     "printf NEW 1<>\(old)", "rm \(old)", "mv \(old) \(new)", "ln -f \(old) \(new)", "chmod 600 \(old)",
                 ]

@@ -48,7 +48,8 @@ extension HistoryTests {
     func directoriesReturn() async throws {
         try await Scenario.with(networks: true) { scenario in
             try await scenario.createProject()
-            let (data, conf) = (scenario.path("data"), scenario.path("conf"))
+            let data = scenario.path("data")
+            let conf = scenario.path("conf")
             try await scenario.covey("backup create --stack shop")
             let part = try #require(try await scenario.backups("db").first)
             try await scenario.covey("backup verify \(part.id)")

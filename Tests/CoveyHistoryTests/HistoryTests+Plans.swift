@@ -268,7 +268,7 @@ extension HistoryTests {
                 let refusal: String = try await scenario.apply(file(1, declaresVolume: false), options, exits: 1)
                 #expect(refusal.contains("makes no progress"))
             }
-            #expect(try await scenario.covey("backup create --stack shop", exits: 3).contains("volume uploads is gone"))
+            #expect(try await scenario.covey("backup create --stack shop", exits: 4).contains("lacks volume uploads"))
             #expect(
                 try await scenario.covey("backup restore \(backup) --as back", exits: 4).contains("--service files"))
             #expect(try await scenario.records.volumes.isEmpty)

@@ -44,7 +44,9 @@ import Testing
         let rule = BackupRetention(
             last: .random(in: 1...4, using: &random), daily: .random(in: 0...4, using: &random),
             weekly: .random(in: 0...3, using: &random))
-        var (made, stored, now): ([Backup], [Backup], Int64) = ([], [], 0)
+        var made: [Backup] = []
+        var stored: [Backup] = []
+        var now: Int64 = 0
         var present = items
         for _ in 0..<60 {
             now += .random(in: 1...(Self.day * 2 / 3), using: &random)
@@ -75,8 +77,10 @@ import Testing
 
     @Test("a restore follows its parent, unless that has continued beside it")
     func lineage() {
-        let (original, restored): (BackupSeries, BackupSeries) = (Self.id(Self.start, 1), Self.id(Self.start + 15, 2))
-        let (parent, later) = (backup(at: 10, of: original), backup(at: 20, of: original))
+        let original: BackupSeries = Self.id(Self.start, 1)
+        let restored: BackupSeries = Self.id(Self.start + 15, 2)
+        let parent = backup(at: 10, of: original)
+        let later = backup(at: 20, of: original)
         var child = backup(at: 30, of: restored)
         child.stack?.lineage = BackupLineage(restoring: parent, over: nil, at: child.takenAt)
         #expect([parent, child].heads == [child])

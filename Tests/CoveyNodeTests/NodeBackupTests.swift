@@ -162,6 +162,25 @@ extension Pair {
         }
     }
 
+    @Test("the schedule of an earlier release says at once that it lacks a directory, and backs up the rest")
+    func earlierSchedule() async throws {
+        try await Pair.with { pair in
+            try await pair.addStore()
+            let machines = pair.a.repositories.machines
+            _ = try await machines.updateSpec(pair.id) {
+                $0.backups = try BackupSchedule(store: "s", every: .seconds(3600), keep: 2, since: Rig.now())
+            }
+            try await pair.a.eventually("it is backed up") { try await pair.condition()?.state == .yes }
+            _ = try await machines.updateSpec(pair.id) {
+                $0.shares = [SharedFolder(hostPath: "/srv/db", path: "/data")]
+            }
+            try await pair.a.eventually("it is incomplete") { try await pair.condition()?.reason == "Incomplete" }
+            let error = try await pair.a.wait(pair.backUp(scheduled: true)).status.error
+            #expect(error?.message.contains("directory /srv/db (an earlier release") == true)
+            #expect(pair.a.backups.all.filter(\.isComplete).map(\.backup.lacks.count) == [0, 1])
+        }
+    }
+
     @Test("a schedule backs up at once, keeps its count and manual backups, and reports an overdue backup")
     func schedule() async throws {
         try await Pair.with { pair in

@@ -108,6 +108,9 @@ class Hosts(unittest.TestCase):
         keys = f"--credentials-file {DIRECTORY}/s3.env" if location == STORE else ""
         self.user(f"covey backup store add offsite {location} --password-file {DIRECTORY}/key {keys}")
 
+    def reaches_outside(self, vm):
+        return self.user(f"covey exec {vm} -- sh -c 'timeout 20 wget -qO- http://{OUTSIDE}/ && echo yes || true'") == "yes"
+
     def alerts(self):
         return [json.loads(line) for line in (DIRECTORY / "alerts").read_text().splitlines()]
 
@@ -171,8 +174,7 @@ class Shop(Hosts):
 
         self.user("covey backup restore --stack shop --as trial --yes")
         self.assertEqual(self.user("docker ps --filter label=traefik.enable --format '{{.Names}}'"), "shop-web-1")
-        self.user(f"covey exec shop-web-1 -- wget -T 20 -qO- http://{OUTSIDE}/")
-        self.user(f"covey exec trial-web-1 -- wget -T 5 -qO- http://{OUTSIDE}/", 1)
+        self.assertEqual((self.reaches_outside("shop-web-1"), self.reaches_outside("trial-web-1")), (True, False))
         eventually(lambda: self.query("delete from t", "trial-db-1"))
         self.user("covey stack rm trial --volumes --purge")
         self.assertGreaterEqual(int(self.query("select count(*) from t")), committed)
@@ -251,7 +253,7 @@ class Trial(Hosts):
         self.user("covey backup restore --stack shop --as trial --keep backups --yes")
         self.user("covey backup restore --stack shop --dir ./data=./other")
         self.user("covey exec db -- sh -c 'echo rehearsal >/data/mark'")
-        self.user(f"covey exec trial-db -- wget -T 5 -qO- http://{OUTSIDE}/", 1)
+        self.assertEqual((self.reaches_outside("db"), self.reaches_outside("trial-db")), (True, False))
         seen = {}
         while min((len(ids) for ids in seen.values()), default=0) < 10 or len(seen) < 2:
             listed = backups("shop")

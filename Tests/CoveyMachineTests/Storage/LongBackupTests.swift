@@ -197,7 +197,7 @@ struct LongBackupTests {
         }
     }
 
-    @Test("a VM that has just been run is backed up, and its copy starts beside it without its port")
+    @Test("a VM that has just been run is backed up, and its copy starts beside it on another port")
     func besideOriginal() async throws {
         try await TestHost.with(kernel: true, templates: false) { host in
             try await host.succeed(
@@ -205,8 +205,9 @@ struct LongBackupTests {
             try await host.succeed(
                 "run", "-d", "--name", "web", "--claim-at-start", "-p", "18480:80", "busybox", "--", "httpd", "-f")
             let id = try await host.succeed("backup", "create", "-q", "web", limit: Self.long).lines.joined()
-            let restored = try await host.succeed("backup", "restore", id, "--as", "copy", limit: Self.long)
-            #expect(restored.error.contains("its ports are not published (18480:80)"))
+            try await host.succeed("backup", "restore", id, "--as", "copy", limit: Self.long)
+            let ports = try await host.succeed("vm", "inspect", "copy", "-o", "json").text
+            #expect(ports.contains(#""guestPort""#) && !ports.contains("18480"), "\(ports)")
             for name in ["web", "copy"] { #expect(try await host.inspect(name).status.phase == "running") }
             #expect(try await host.succeed("backup", "inspect", id, "-o", "json").text.contains(#""rootDisk""#))
             #expect(try await host.succeed("backup", "store", "rm", "s").lines == ["s"])

@@ -134,6 +134,9 @@ final class BackupController: Sendable {
             try await repositories.backupRequests.record(for: backup.vmID) { stored in
                 var status = stored ?? BackupStatus()
                 status.note(backup)
+                // A stopped VM gets no further scheduled backup that would make up for the last.
+                let isWhole: Bool = backup.lacks.isEmpty && operation.spec.backup?.scope == nil
+                if isWhole, machine.status.phase.holdsNothing { status.lacks = [] }
                 if backup.scheduled {
                     status.afterRun = machine.status.phase.holdsNothing ? machine.status.runGeneration : nil
                     status.generation = machine.metadata.generation

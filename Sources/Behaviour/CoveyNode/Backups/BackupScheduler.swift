@@ -41,6 +41,11 @@ final class BackupScheduler: Sendable {
             }
             return .seconds(1)
         }
+        let unnamed: [BackupItem] = machine.unnamedDirectories
+        if !unnamed.isEmpty, machine.status.backup?.scheduledAt != nil, machine.status.backup?.lacks.isEmpty == true {
+            try await repositories.backupRequests.record(for: id) { $0?.lacks = unnamed }
+            return .seconds(1)
+        }
         let now = node.clock.now()
         let wanted = machine.backupCondition(at: now)
         let shown = machine.status.condition(.backedUp)
@@ -78,5 +83,14 @@ final class BackupScheduler: Sendable {
         }
         requested.withLock { $0[id] = nil }
         return false
+    }
+}
+
+extension VirtualMachine {
+    /// The directories that its schedule has never backed up, since an earlier release has set that.
+    fileprivate var unnamedDirectories: [BackupItem] {
+        guard let scope = spec.backups?.scope, scope.needsNames else { return [] }
+        return spec.shares.filter(scope.covers).map(\.plainHostPath).filter { !scope.include.contains($0) }
+            .map { BackupItem(.directory, $0, reason: DirectoryCopies.unnamed) }.distinct
     }
 }

@@ -71,11 +71,14 @@ struct BackupWriter: Sendable {
         }
     }
 
-    /// Nil for a VM that may not have its kernel yet.
+    /// Nil for a VM that the copy would wait for, with the store's lock. Also while a node of an earlier release would
+    /// list the backup as it was begun.
     private func beginUpload(of machine: VirtualMachine, as id: BackupID, to access: BackupAccess) async throws
         -> EarlyUpload?
     {
-        guard machine.hasOwnDisk, let kernelID = machine.spec.kernelID,
+        let phase: MachinePhase = machine.status.phase
+        guard machine.hasOwnDisk, phase == .running || phase.holdsNothing,
+            try await repositories.nodes.allHave(.completeBackups), let kernelID = machine.spec.kernelID,
             let kernel = try await ifFound({ try await host.kernels.kernel(kernelID) })
         else { return nil }
         let head: BackupArchive = try await node.pool.run {

@@ -30,6 +30,7 @@ final class DirectoryCopies: Sendable {
 
     /// The longest that guests stay paused for their directories.
     static let pauseLimit: Duration = .seconds(30)
+    static let unnamed: String = "an earlier release has set the schedule, so it needs --include or --exclude"
     private static let passLimit: Duration = .seconds(3 * 3600)
     /// A pass that takes longer is followed by another before the pause.
     private static let briefPass: Duration = .seconds(1)
@@ -141,7 +142,7 @@ final class DirectoryCopies: Sendable {
         let path: String = share.plainHostPath
         let isNamed: Bool = scope.include.contains(path)
         guard isNamed || !scope.needsNames else {
-            throw CoveyError(.invalid, "an earlier release has set the schedule, so it needs --include or --exclude")
+            throw CoveyError(.invalid, Self.unnamed)
         }
         let excluded: [String] = scope.exclude.compactMap { $0.subpath(below: path) }
         let served: [UInt64]? = try await servedIdentity(of: share, in: machine)

@@ -84,6 +84,7 @@ extension BackupService {
             self.store(change.store, or: old, in: "\(tenant)"), in: tenant)
         let schedule: BackupSchedule = try change.applied(
             to: old, in: store.metadata.name, at: context.repositories.now())
+        try await context.requireSupport(of: schedule.scope, among: known)
         if !schedule.scope.needsNames { try known.requireNames(in: schedule.scope, for: store.spec.location) }
         // A node of an earlier release would expire what these keep.
         if schedule.keepDaily != nil || schedule.keepWeekly != nil || schedule.drill != nil {

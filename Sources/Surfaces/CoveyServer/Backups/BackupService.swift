@@ -98,7 +98,7 @@ package struct BackupService: Covey_V1_Backups.SimpleServiceProtocol, APIService
             machine: machine.metadata.id,
             store: try await store(request.store, or: machine.spec.backups, in: machine.metadata.tenant),
             scheduled: false)
-        if request.hasScope { backup.scope = try names.resolve(BackupScope(request.scope)) }
+        backup.scope = try await context.scope(BackupScope(request.scope), among: names, schedule: machine.spec.backups)
         return Covey_V1_Operation(
             try await context.repositories.backupRequests.create(
                 backup, requestID: context.requestID(request.requestID)))

@@ -67,12 +67,22 @@ struct ScopeNames: Sendable {
 }
 
 extension ServiceContext {
+    /// The scope of a backup's request; nil if it names nothing.
+    func scope(_ given: BackupScope, among names: ScopeNames, schedule: BackupSchedule?) async throws -> BackupScope? {
+        let resolved: BackupScope = try names.resolve(given)
+        try await requireSupport(of: BackupScope(resolved, schedule: schedule, isScheduled: false), among: names)
+        return resolved.isEmpty ? nil : resolved
+    }
+
+    /// A node of an earlier release would leave the directories out.
+    func requireSupport(of scope: BackupScope, among names: ScopeNames) async throws {
+        if names.shares.contains(where: scope.covers) { try await repositories.nodes.require(.completeBackups) }
+    }
+
     /// The names that a backup of these VMs and templates can be given.
     func scopeNames(of specs: [MachineSpec], in tenant: Tenant) async throws -> ScopeNames {
         let shares: [SharedFolder] = specs.flatMap(\.shares)
         guard !shares.isEmpty else { return ScopeNames(shares: [], volumes: []) }
-        // A node of an earlier release would leave the directories out.
-        if shares.contains(where: \.holdsData) { try await repositories.nodes.require(.completeBackups) }
         return ScopeNames(shares: shares, volumes: try await repositories.volumes.list(tenant).items)
     }
 

@@ -11,12 +11,29 @@ const BUSY = "The data is being downloaded. Keep this tab open.";
 /** @type {(backup: object) => boolean} */
 export const isOfStack = (backup) => backup.stack?.role === "whole";
 
+/** The fields for a backup that has host directories, or lacks something. */
+function directoryFields({ holds = [], lacks = [] }) {
+  const paths = holds.filter(({ kind }) => kind === "directory").map(({ name }) => name);
+  if (paths.length + lacks.length === 0) return [];
+  return [
+    { name: "acceptDirectories", label: "Write and mount its host directories", type: "checkbox", hint: paths.join(", ") },
+    {
+      name: "exclude",
+      label: "Do without",
+      type: "lines",
+      hint: "A directory or a lacking member on each line.",
+      parse: (text) => text.split("\n").map((line) => line.trim()).filter(Boolean),
+    },
+  ];
+}
+
 const noteList = (notes = []) => h("ul", notes.map((note) => h("li", note)));
 
 /** Resolves to the last message of a restore. */
-async function restore(route, backup, values) {
+async function restore(route, backup, { acceptDirectories, exclude, ...values }) {
   let last;
-  const options = { method: "POST", body: { ...values, store: backup.store }, query: tenantOf(backup.metadata) };
+  const named = acceptDirectories || exclude?.length ? { options: { acceptDirectories, exclude } } : {};
+  const options = { method: "POST", body: { ...values, ...named, store: backup.store }, query: tenantOf(backup.metadata) };
   await stream(route, options, (message) => (last = message));
   return last;
 }
@@ -40,6 +57,7 @@ function restoreStack(backup) {
         hint: "Another name gives a copy, which reaches nothing and has no schedules.",
       },
       { name: "keepExisting", label: "Restore only what does not exist", type: "checkbox" },
+      ...directoryFields(backup),
     ],
     review: async (values) => noteList((await call({ ...values, dryRun: true })).notes),
   }, call);
@@ -49,7 +67,7 @@ function restoreVM(backup) {
   return askAndRestore({
     title: `Restore VM ${backup.vm}`,
     text: "It overwrites nothing: a volume whose name is taken gets another.",
-    fields: [{ name: "vm", label: "Name", placeholder: backup.vm, hint: "Another name gives a copy, which reaches nothing." }],
+    fields: [{ name: "vm", label: "Name", placeholder: backup.vm, hint: "Another name gives a copy, which reaches nothing." }, ...directoryFields(backup)],
   }, (values) => restore(path`backups/${backup.id}/restore`, backup, values));
 }
 

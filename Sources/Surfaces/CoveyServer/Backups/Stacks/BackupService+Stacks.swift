@@ -18,7 +18,8 @@ extension BackupService {
         let names: ScopeNames = try await context.scopeNames(of: members, record, in: tenant)
         let operation = try await stacks.requestBackup(
             of: members, in: tenant, store: try await store(request.store, or: schedule, in: "\(tenant)"),
-            scheduled: false, scope: request.hasScope ? try names.resolve(BackupScope(request.scope)) : nil,
+            scheduled: false,
+            scope: try await context.scope(BackupScope(request.scope), among: names, schedule: schedule),
             from: context.settings.node, requestID: context.requestID(request.requestID))
         return Covey_V1_Operation(operation)
     }
