@@ -3,6 +3,7 @@ import CoveyModel
 import CoveyStorage
 import CoveySystem
 import CoveyTesting
+import Glibc
 import Testing
 
 extension Scenario {
@@ -57,6 +58,9 @@ extension HistoryTests {
 
             #expect(try await scenario.covey("backup restore --stack shop --as t", exits: 2).contains("\(data).t"))
             try await scenario.covey("backup restore --stack shop --as t --yes --dir \(data)=\(data)/inner", exits: 2)
+            try #require(symlink(data, scenario.path("link")) == 0)
+            let linked = "backup restore --stack shop --as t --yes --dir \(data)=\(scenario.path("link"))/inner"
+            #expect(try await scenario.covey(linked, exits: 2).contains("original's directory"))
             #expect(!fileExists("\(data).t"))
             try await scenario.covey("backup restore --stack shop --as t --yes")
             #expect(try await scenario.machine("t-db").spec.shares.map(\.hostPath) == ["\(data).t", conf])
@@ -114,6 +118,17 @@ extension HistoryTests {
             #expect(try await scenario.covey("backup schedule all --every 1h --keep 1", exits: 2).contains("--include"))
             #expect(try await scenario.covey("backup create all", exits: 1).contains("backup store"))
             try await scenario.covey("backup create all --include /s")
+        }
+    }
+
+    @Test("the directories of a stopped VM are still backed up")
+    func stoppedWithDirectory() async throws {
+        try await Scenario.with { scenario in
+            try scenario.put("one", in: "data/rows")
+            try await scenario.covey("vm create --name db \(Scenario.size) --share \(scenario.path("data")):/data img")
+            try await scenario.covey("vm stop db")
+            try await scenario.covey("backup schedule db --every 1m --keep 3")
+            try await scenario.until("it has two backups") { _ in try await scenario.backups("db").count >= 2 }
         }
     }
 
@@ -183,6 +198,13 @@ extension HistoryTests {
             #expect(try await scenario.attempt(line).error.contains("a pack is missing"))
             #expect(try await scenario.machine("db").metadata.id == old)
             try scenario.simulated.backups.beforeRead.set { _ in }
+            try await scenario.covey("vm create --name outsider \(Scenario.size) --share \(data):/data img")
+            #expect(try await scenario.covey(line, exits: 4).contains("vm outsider uses"))
+            try await scenario.covey("rm -f outsider")
+            #expect(try await scenario.attempt("\(line) --no-start").error.contains("data.aside-1"))
+            // What has run since then is replaced again, although that restore is unfinished.
+            try await scenario.covey("vm start files")
+            try await scenario.write("three", to: scenario.writer(of: "uploads"))
             try await scenario.covey(line)
             #expect(try await scenario.read(scenario.writer(of: "uploads")) == "one")
             #expect(try scenario.text("data/rows") == "one" && scenario.text("data.aside-1/rows") == "two")

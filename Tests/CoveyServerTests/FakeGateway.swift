@@ -363,6 +363,8 @@ private struct FakeBackups: BackupGateway {
         throws -> String?
     { throw failure }
 
+    func room(at path: String) throws -> ByteCount { throw failure }
+
     var drillFolder: String { "/drills" }
 
     func makeDrillDirectory(_ path: String) throws { throw failure }

@@ -42,6 +42,8 @@ private struct LocalBackups: BackupGateway {
         try await reader.unpackDirectory(index, in: "\(spool)", at: place, isFile: isFile, replaces: replaces)
     }
 
+    func room(at path: String) async throws -> ByteCount { try await reader.room(at: path) }
+
     var drillFolder: String { reader.drillFolder }
 
     func makeDrillDirectory(_ path: String) async throws { try await reader.makeDrillDirectory(path) }

@@ -134,12 +134,14 @@ final class BackupController: Sendable {
             try await repositories.backupRequests.record(for: backup.vmID) { stored in
                 var status = stored ?? BackupStatus()
                 status.note(backup)
-                // A stopped VM gets no further scheduled backup that would make up for the last.
-                let isWhole: Bool = backup.lacks.isEmpty && operation.spec.backup?.scope == nil
-                if isWhole, machine.status.phase.holdsNothing { status.lacks = [] }
                 if backup.scheduled {
                     status.afterRun = machine.status.phase.holdsNothing ? machine.status.runGeneration : nil
-                    status.generation = machine.metadata.generation
+                    // Its directories can change while it is stopped, so no generation counts as backed up.
+                    let scope: BackupScope = machine.spec.backups?.scope ?? BackupScope()
+                    let hasDirectories: Bool = machine.spec.shares.contains {
+                        scope.covers($0) && (!scope.needsNames || scope.include.contains($0.plainHostPath))
+                    }
+                    status.generation = hasDirectories ? 0 : machine.metadata.generation
                 }
                 stored = status
             }

@@ -118,6 +118,15 @@ package struct BackupReader: Sendable {
         try await services.host.hostDirectories().examine(place)
     }
 
+    /// The free space of the file system that a path is or would be on.
+    package func room(at path: String) async throws -> ByteCount {
+        try await node.pool.run { @Sendable () throws -> ByteCount in
+            var existing: String = path
+            while !fileExists(existing), existing != "/" { existing = parentFolder(existing) }
+            return try freeSpace(in: existing)
+        }
+    }
+
     /// Makes a directory of a downloaded archive, and removes that. See ``HostDirectories``.
     package func unpackDirectory(_ index: Int, in upload: String, at place: SharedFolder, isFile: Bool, replaces: Bool)
         async throws -> String?

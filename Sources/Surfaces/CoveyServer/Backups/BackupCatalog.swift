@@ -86,6 +86,11 @@ struct BackupCatalog: Sendable {
             error.remedy = choose
             throw error
         }
+        if !owners.contains("\(tenant)"), try await !context.repositories.stacks.members(tenant, name).isEmpty {
+            throw CoveyError(
+                .notFound, "stack \(name) of tenant \(tenant) has no backup; another tenant's with that name has",
+                remedy: choose)
+        }
         guard owners.contains("\(tenant)") || owners.count == 1 else {
             throw CoveyError(.conflict, "several tenants have backups of a stack \(name)", remedy: choose)
         }

@@ -54,7 +54,15 @@ struct BackupRestore: Sendable {
             try await addNetworks(plan, undo)
             let machine: VirtualMachine = try await addMachine(&draft, undo)
             // They come last, since they have no undo.
-            for write in plan.directories.writes { _ = try await plan.directories.carryOut(write, from: directories) }
+            for (index, write) in plan.directories.writes.enumerated() {
+                do { _ = try await plan.directories.carryOut(write, from: directories) } catch var error as CoveyError
+                    where index > 0
+                {
+                    let written: String = plan.directories.writes.prefix(index).map(\.target).abridged
+                    error.remedy = "remove \(written), which it has written" + (error.remedy.map { "; \($0)" } ?? "")
+                    throw error
+                }
+            }
             guard plan.schedule != nil || !machine.spec.shares.isEmpty else { return machine }
             _ = try await repositories.machines.updateSpec(machine.metadata.id) { spec in
                 plan.directories.authorize(&spec)

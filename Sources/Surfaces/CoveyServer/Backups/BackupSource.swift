@@ -69,6 +69,22 @@ struct BackupSource: Sendable {
         }
     }
 
+    /// The directories that the running VMs of this node have mounted, each with its VM as the caller may know it.
+    func usedDirectories(except leaving: [MachineID] = []) async throws -> [String: String] {
+        var used: [String: String] = [:]
+        for machine in try await repositories.machines.list().items
+        where machine.status.node == node && !machine.status.phase.holdsNothing
+            && !leaving.contains(machine.metadata.id)
+        {
+            let user: String =
+                machine.metadata.tenant == "\(tenant)" ? "vm \(machine.metadata.name)" : "a VM of another tenant"
+            for share in machine.spec.shares where !share.isHostSetting && !share.isNull {
+                used[share.plainHostPath] = user
+            }
+        }
+        return used
+    }
+
     /// The secrets among `names` that have hosts, here or as the backup knows them.
     func proxied(_ names: [String], known: [SecretNeed] = []) async throws -> Set<String> {
         var proxied: Set<String> = Set(known.filter { !$0.hosts.isEmpty }.map(\.name))

@@ -47,6 +47,8 @@ struct RestoredDirectories: Sendable {
         /// The targets that an earlier attempt has written.
         var done: [String] = []
         var drill: DrillSite?
+        /// The directories that stay in use on this node, each with what uses it.
+        var used: [String: String] = [:]
     }
 
     /// One host path of one node, and those that mount it.
@@ -186,16 +188,24 @@ struct RestoredDirectories: Sendable {
         if let created = mount.users.first(where: { $0.created != nil }) {
             let old: SharedFolder? = created.machine.spec.shares.first { $0.plainHostPath == path }
             guard let own = created.created?.shares.first(where: { $0.path == old?.path }) else { return nil }
+            guard given ?? own.hostPath == own.hostPath else {
+                return refuse(
+                    .conflict, "the unfinished restore has \(path) at \(own.hostPath)",
+                    "repeat it with the same --dir, or remove the stack first")
+            }
             given = own.hostPath
         }
         if request.drill != nil, mount.isPrivate { given = nil }
         let target: String = given ?? proposedPlace(of: mount, among: all)
-        if request.copy != nil, request.drill == nil, mount.isPrivate,
-            let other = all.first(where: { $0.share.holdsData && $0.share.overlaps(target) })
-        {
-            return refuse(
-                .invalid, "the copy would write to the original's directory \(other.path)",
-                "give it another: --dir \(path)=NEW")
+        if request.copy != nil, request.drill == nil, mount.isPrivate {
+            let own: SharedFolder = SharedFolder(hostPath: await real(target), path: "")
+            for other in all where other.share.holdsData {
+                let original: String = await real(other.path)
+                guard other.share.overlaps(target) || own.overlaps(original) else { continue }
+                return refuse(
+                    .invalid, "the copy would write to the original's directory \(other.path)",
+                    "give it another: --dir \(path)=NEW")
+            }
         }
         let outer: Write? = filled.last { write in
             write.source.flatMap { path.subpath(below: $0.directory.path) }.map { write.target + $0 } == target
@@ -205,9 +215,6 @@ struct RestoredDirectories: Sendable {
             inner[outer.target, default: []].append(target)
             guard !isExcluded || isOmitted else {
                 return refuse(.invalid, "\(path) is a part of a directory that is restored", "exclude that too")
-            }
-            if isOmitted, mount.source == nil {
-                notes.append("directory \(target) is empty, since the backup left it out")
             }
             let isNewer: Bool = outer.source?.isEarlier == true && mount.source?.isEarlier == false
             guard let source = mount.source, !isExcluded, isOmitted || isNewer else { return target }
@@ -242,7 +249,10 @@ struct RestoredDirectories: Sendable {
     private mutating func plan(_ wanted: Write, isNamed: Bool, isInNew: Bool) async throws -> String? {
         guard let directory = wanted.source?.directory else { return nil }
         var write: Write = wanted
-        if filled.contains(where: { $0.target == write.target }) {
+        if let first = filled.first(where: { $0.target == write.target })?.source?.directory.path {
+            guard first == directory.path else {
+                return refuse(.invalid, "\(first) and \(directory.path) would get one place", "give each its own")
+            }
             write.target += ".\(write.source?.part.tail(8) ?? "")"
         }
         let target: String = write.target
@@ -265,13 +275,39 @@ struct RestoredDirectories: Sendable {
                     .denied, "you cannot \(write.replaces ? "rename" : "create") \(target)",
                     "choose another place: --dir \(directory.path)=NEW")
             }
+            guard try await hasRoom(for: write, at: state.path) else { return nil }
         }
         writes.append(write)
         filled.append(write)
         guard request.drill == nil else { return target }
         notes.append("directory \(target) gets the data" + (target == directory.path ? "" : " of \(directory.path)"))
+        if !directory.omitted.isEmpty {
+            notes.append("the backup of \(directory.path) left out \(directory.omitted.abridged)")
+        }
         propose(directory.path, at: target, isWritten: true, unless: isNamed)
         return target
+    }
+
+    /// Whether its file system has the space, and nothing else needs the place.
+    private mutating func hasRoom(for write: Write, at place: String) async throws -> Bool {
+        guard let directory = write.source?.directory else { return true }
+        let elsewhere: String = "choose another place: --dir \(directory.path)=NEW"
+        for (path, user) in request.used.sorted(by: { $0.key < $1.key })
+        where await real(path).subpath(below: place) != nil {
+            _ = refuse(.conflict, "\(user) uses \(path), which the restore would replace", "stop that, or \(elsewhere)")
+            return false
+        }
+        let free: ByteCount = try await gateway.room(at: place)
+        guard free < directory.size else { return true }
+        _ = refuse(
+            .exhausted, "\(write.target) needs \(directory.size.rounded), and has \(free.rounded) free",
+            "free space, or \(elsewhere)")
+        return false
+    }
+
+    /// A path without symbolic links, as far as the caller can see it.
+    private func real(_ path: String) async -> String {
+        (try? await gateway.examineDirectory(asCaller(path, bind: true)))?.path ?? path
     }
 
     private mutating func planWithoutData(_ mount: Mount, at target: String, isNamed: Bool, isExcluded: Bool)

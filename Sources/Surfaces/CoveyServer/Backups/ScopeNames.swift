@@ -22,9 +22,23 @@ struct ScopeNames: Sendable {
         if name.hasPrefix("/") {
             let path: String = name.plainPath
             if paths.contains(path) { return path }
-            let inGuest: Set<String> = Set(shares.filter { $0.path == path }.map(\.plainHostPath))
-            if inGuest.count == 1, let found = inGuest.first { return found }
             if isExcluded, paths.contains(where: { path.subpath(below: $0) != nil }) { return path }
+            let covering: [SharedFolder] = shares.filter {
+                path.subpath(below: $0.path).map { isExcluded || $0.isEmpty } == true
+            }
+            let innermost: Int? = covering.map(\.path.count).max()
+            let inGuest: Set<String> = Set(
+                covering.filter { $0.path.count == innermost }.map { share in
+                    let rest: String = path.subpath(below: share.path) ?? ""
+                    return rest.isEmpty
+                        ? share.plainHostPath : (share.hostPath + (share.subpath ?? "") + rest).plainPath
+                })
+            if inGuest.count == 1, let found = inGuest.first { return found }
+            guard inGuest.isEmpty else {
+                throw CoveyError(
+                    .invalid, "several VMs have different directories at \(path)",
+                    remedy: "name one of \(inGuest.sorted().abridged)")
+            }
         }
         throw CoveyError(
             .invalid,

@@ -28,6 +28,9 @@ package protocol BackupGateway: Sendable {
     func unpackDirectory(_ index: Int, in spool: SpoolToken, at place: SharedFolder, isFile: Bool, replaces: Bool)
         async throws -> String?
 
+    /// The free space of the file system that a path is or would be on.
+    func room(at path: String) async throws -> ByteCount
+
     /// Has a directory for each copy that tests a backup, named like that.
     var drillFolder: String { get }
     /// Makes an empty directory below ``drillFolder``.

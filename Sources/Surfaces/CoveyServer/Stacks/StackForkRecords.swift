@@ -76,6 +76,7 @@ struct StackForkRecords {
     private mutating func spec(of member: ForkedMember) async throws -> MachineSpec {
         let changed = CoveyError(.conflict, "stack \(plan.original.name) has changed meanwhile", remedy: "try again")
         var spec = member.spec
+        spec.annotations = try plan.names.annotations(spec.annotations)
         for (index, old) in member.original.spec.networks.enumerated() {
             guard let (network, copy) = old.networkID.flatMap({ networks[$0] }) else { throw changed }
             var attachment = network.attachment(like: old, on: copy)

@@ -7,7 +7,7 @@ struct BackupScheduleCommand: ClientVerb {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "schedule", abstract: "Schedule periodic backups of a VM, of each VM of a service, or of a stack.",
         discussion: """
-            The first backup begins immediately, and a stopped VM is backed up once. Only scheduled backups are counted and \
+            The first backup begins immediately, and a stopped VM without host directories is backed up once. Only scheduled backups are counted and \
             deleted, and never the last one of a volume, a directory or a member. What you omit stays as the schedule has \
             it. The next VM that writes to the same volumes continues the schedule.
 

@@ -88,7 +88,12 @@ extension BackupService {
         try Names.check(stack, kind: "stack")
         try wish.options.check(isCopy: names.isCopy)
         let begun: StackRestoreProgress? = try await stacks.record(tenant, stack)?.spec.restore
-        let isResumed: Bool = begun?.backup == newest.backup.id
+        // What has run since an unfinished restore is no longer the backup's data.
+        let present: StackMembers = try await stacks.members(tenant, stack)
+        let hasRun: Bool =
+            !present.replicas.isEmpty || present.machines.contains { $0.status.runGeneration > 0 }
+            || begun?.kept.isEmpty == false
+        let isResumed: Bool = begun?.backup == newest.backup.id && !(request.replace && hasRun)
         var archive: StackArchive = newest
         try await archive.complete(except: wish.options.exclude, from: isResumed ? begun?.earlier : nil)
         let manifest: StackManifest = archive.manifest
@@ -103,7 +108,8 @@ extension BackupService {
         var plan: StackRestorePlan = try await StackRestorePlan(archive, wish)
         try await plan.check()
         var result = Covey_V1_RestoreBackupResponse()
-        let head: [String] = ["stack \(stack) gets the data of \(archive.backup.takenAt)"] + archive.notes
+        let owner: String = archive.backup.tenant == "\(tenant)" ? "" : ", from tenant \(archive.backup.tenant)"
+        let head: [String] = ["stack \(stack) gets the data of \(archive.backup.takenAt)\(owner)"] + archive.notes
         let gone: [String] = replacement?.removed.map(\.description).sorted() ?? []
         result.notes =
             head + (gone.isEmpty ? [] : ["\(gone.abridged) go to the trash"]) + plan.notes
@@ -121,10 +127,10 @@ extension BackupService {
                 try await plan.check()
                 try await response.write(.with { $0.notes = plan.notes.filter { !result.notes.contains($0) } })
             }
-            let notes: [String] = try await StackRestore(
-                plan: plan, schedules: RestoredSchedules(for: plan), call: call
-            ).create()
-            try await response.write(.with { $0.notes = notes })
+            var restore: StackRestore = StackRestore(
+                plan: plan, schedules: try await RestoredSchedules(for: plan), call: call)
+            restore.tell = { note in try await response.write(.with { $0.notes = [note] }) }
+            try await restore.create()
             if !request.noStart { try await StackStart(plan: plan, call: call).run() }
         }
         result.backup = Covey_V1_Backup(archive.backup)

@@ -69,7 +69,7 @@ struct StackDrill: Sendable {
     private func prove(_ plan: StackRestorePlan, in target: RestoredWorkload?) async throws {
         let restore: StackRestore = StackRestore(
             plan: plan, schedules: try await RestoredSchedules(for: plan), call: call)
-        _ = try await restore.create()
+        try await restore.create()
         try await plan.archive.verify(except: plan.downloadedParts)
         do {
             try await withDeadline(limit * (plan.workloads.count + 1), "starting the stack") {

@@ -12,12 +12,13 @@ struct StackRestore: Sendable {
     let plan: StackRestorePlan
     let schedules: RestoredSchedules
     let call: ServerContext
+    /// Is told at once where a replaced directory is now.
+    var tell: @Sendable (String) async throws -> Void = { _ in }
 
-    /// What has yet to be downloaded, and what has been said of the rest.
+    /// What has yet to be downloaded.
     private struct Pending {
         var volumes: [StackRestorePlan.Disk]
         var directories: [RestoredDirectories.Write]
-        var notes: [String] = []
     }
 
     private var source: BackupSource { plan.archive.source }
@@ -26,8 +27,8 @@ struct StackRestore: Sendable {
     private var repositories: Repositories { context.repositories }
     private var node: NodeID { context.settings.node }
 
-    /// Creates everything. VMs are stopped, and services have no replicas. Returns notes.
-    func create() async throws -> [String] {
+    /// Creates everything. VMs are stopped, and services have no replicas.
+    func create() async throws {
         try await begin()
         for network in plan.networks { try await addNetwork(network) }
         // A VM's volumes are downloaded with its root disk, unless the part of another VM that shares them comes first.
@@ -50,7 +51,6 @@ struct StackRestore: Sendable {
         for workload in plan.workloads where !plan.created.contains(workload.reference) {
             if let service = workload.service { try await addService(workload, like: service) }
         }
-        return waiting.notes
     }
 
     private func begin() async throws {
@@ -137,20 +137,19 @@ struct StackRestore: Sendable {
         let stored = try plan.archive.part(part)
         let first: String = disks.first.map { "volume \($0.volume.name)" } ?? "directory \(writes.first?.target ?? "")"
         let part = withRoot ? "vm \(plan.names.name(stored.backup.vm))" : first
-        waiting.notes += try await source.withDisks(of: stored, selection, stage: "restoring \(part)") { spool in
-            var notes: [String] = []
+        try await source.withDisks(of: stored, selection, stage: "restoring \(part)") { spool in
             for write in writes {
-                if let note = try await plan.directories.carryOut(write, from: spool) { notes.append(note) }
+                let note: String? = try await plan.directories.carryOut(write, from: spool)
                 try await repositories.stacks.change(tenant, plan.names.stack) {
                     $0.spec.restore?.directories.append(write.target)
                 }
+                if let note { try await tell(note) }
             }
             for disk in disks {
                 guard let id = plan.progress.volumes[disk.volume.name] else { continue }
                 try await source.addVolume(disk.index, in: spool, as: disk.volume, id: id)
             }
             try await body(spool)
-            return notes
         }
     }
 
@@ -174,6 +173,7 @@ struct StackRestore: Sendable {
     private func request(for workload: RestoredWorkload) async throws -> MachineRequest {
         var request = plan.request(for: workload)
         let (image, kernel) = try await StackArtifacts(archive: plan.archive).provide(for: workload.original.spec)
+        request.annotations = try plan.names.annotations(request.annotations)
         request.image = "\(image)"
         request.kernel = kernel?.description
         for namespace in [\KernelSharing.network, \.ipc, \.pid] {

@@ -66,7 +66,7 @@ struct StackRestorePlan: Sendable {
         names = StackNames(archive.manifest, as: wish.name)
         try Names.check(names.stack, kind: "stack")
         let earlier = try await context.repositories.stacks.record(archive.source.tenant, names.stack)?.spec.restore
-        let resumed = earlier?.backup == archive.backup.id ? earlier : nil
+        let resumed = earlier?.backup == archive.backup.id && wish.replacement == nil ? earlier : nil
         progress = resumed ?? StackRestoreProgress(backup: archive.backup.id, node: context.settings.node)
         progress.node = context.settings.node
         progress.earlier = archive.earlier
@@ -151,7 +151,10 @@ struct StackRestorePlan: Sendable {
         let request: RestoredDirectories.Request = RestoredDirectories.Request(
             options: wish.options, copy: names.isCopy ? names.stack : nil, keepsExisting: wish.keepsExisting,
             replaces: wish.replaces, starts: wish.starts, isLenient: manifest.scope == nil && wish.drill == nil,
-            done: progress.directories, drill: wish.drill)
+            done: progress.directories, drill: wish.drill,
+            used: wish.replaces
+                ? try await archive.source.usedDirectories(except: wish.replacement?.machines.map(\.metadata.id) ?? [])
+                : [:])
         directories = try await RestoredDirectories(
             of: members, from: sources, request, gateway: archive.source.catalog.gateway)
         conflicts += directories.problems
