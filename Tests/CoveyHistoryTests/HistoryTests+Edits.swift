@@ -258,7 +258,7 @@ extension HistoryTests {
                 try await scenario.covey("apply -f \(scenario.store(Self.site("\(files), env: {A: a}", name: copy)))")
                 let spec = try await scenario.machine("\(copy)-web").spec
                 #expect(spec.environment == ["A": "a"])
-                #expect(spec.ports.map(\.guestPort) == (copy == "pr" ? [82] : []))
+                #expect(spec.ports.map(\.guestPort) == [82])
             }
 
             try writeFileAtomically(certificate, Array("new".utf8))
