@@ -26,10 +26,6 @@ extension Operator {
         guard force else { return hosts[node]?.isLost == true ? nil : try await removeEmpty(node, step) }
         guard hosts[node]?.isOn == false, hasQuorum, hosts[step.host]?.isServing == true else { return nil }
         let machines = records.machines(on: node)
-        for name in machines.filter(\.spec.protected).map(\.metadata.name) {
-            _ = try await perform(
-                Step(host: step.host, action: .covey(["vm", "protect", "--off", name], .exposes(name))))
-        }
         for volume in records.volumes where volume.spec.protected && records.host(volume.status.node) == node {
             let words = ["volume", "protect", volume.metadata.name, "--off"]
             _ = try await perform(Step(host: step.host, action: .covey(words, .protects(false))))
@@ -41,6 +37,11 @@ extension Operator {
         var reply: Reply?
         try await eventually { me in
             guard me.records.members.contains(node) else { return }
+            // This can fail until the node counts as silent.
+            for name in me.records.machines(on: node).filter(\.spec.protected).map(\.metadata.name) {
+                _ = try await me.perform(
+                    Step(host: step.host, action: .covey(["vm", "protect", "--off", name], .exposes(name))))
+            }
             reply = try await me.force(node, step)
             if mustSucceed, reply?.code != 0 {
                 throw Violation(.removesLostNode, "\(step) fails: \(reply?.error ?? "")")

@@ -60,6 +60,9 @@ class Hosts(unittest.TestCase):
         for name in ("subuid", "subgid"):
             run(["mount", "--bind", DIRECTORY / "subids", f"/etc/{name}"])
         os.environ["COVEY_ALERTS_WEBHOOK"] = f"http://{OUTSIDE}/hook"
+        # Their new network namespaces are known only in this mount namespace.
+        for node in "abc":
+            self.addCleanup(run, script("off", node), None)
         self.wipe("abc")
         (DIRECTORY / "key").write_text("the-key-of-the-store")
         (DIRECTORY / "s3.env").write_text("AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=secret\n")
