@@ -8,7 +8,7 @@ final class ModelSchemas {
     private static let texts = [
         "", "2030-01-31T12:00:00Z", "01890000-0000-7000-8000-000000000000", "0badcafe", "10.0.0.0/24", "10.0.0.1",
         "fd00::/64", "fd00::1", "02:00:00:00:00:01", "never", "open", "true", "pending", "agent", "1:1", "a", "0.5",
-        "a=10.0.0.1", "/a", "whole", "stack",
+        "a=10.0.0.1", "/a", "whole", "stack", "vm",
         "sha256:" + String(repeating: "0", count: 64),
     ]
 
