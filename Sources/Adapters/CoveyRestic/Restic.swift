@@ -71,7 +71,7 @@ package struct Restic: BackupEngine {
             try head(pipe)
             while true {
                 if let known = remainder.use({ $0 }) { return try known.get()(pipe) }
-                // A transfer has a thread of its own.
+                // A transfer has a thread of its own, which cannot await. The deadlines of `rest` end this wait.
                 usleep(Self.handOverMicroseconds)
             }
         }

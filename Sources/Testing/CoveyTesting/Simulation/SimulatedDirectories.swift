@@ -6,7 +6,7 @@ internal import Glibc
 
 /// Reads and writes real directories in this process, with its own permissions.
 package struct SimulatedDirectories: HostDirectories {
-    /// Its passes do not overlap.
+    /// Only a pass changes its snapshot, and its one caller awaits each pass, so it needs no lock.
     private final class Capture: DirectoryCapture, @unchecked Sendable {
         let isFile: Bool
         let size: ByteCount

@@ -116,6 +116,7 @@ struct StackDrill: Sendable {
                     .failure,
                     "vm \(shaky?.metadata.name ?? "") \(shaky?.whyNotReady ?? "keeps restarting") after \(limit.text)")
             }
+            // No event says that all members have stayed as they are.
             try await Task.sleep(for: Self.pollInterval)
         }
     }
@@ -158,6 +159,7 @@ struct StackDrill: Sendable {
     /// Returns only by throwing.
     private func renew(_ name: String) async throws {
         while true {
+            // Several renewals may fail before the lease ends.
             try await Task.sleep(for: Self.lease / 6)
             do {
                 guard try await repositories.stacks.record(tenant, name) != nil else { continue }
