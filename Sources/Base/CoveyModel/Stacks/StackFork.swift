@@ -39,8 +39,17 @@ package struct StackBoundary: Hashable, Codable, Sendable {
         clusterPorts.formUnion(members.specs.flatMap(\.clusterPorts).map(\.hostPort))
     }
 
+    package mutating func formUnion(_ other: StackBoundary) {
+        networks.formUnion(other.networks)
+        volumes.formUnion(other.volumes)
+        directories.formUnion(other.directories)
+        clusterPorts.formUnion(other.clusterPorts)
+    }
+
     /// What of a spec crosses it, for people; nil if nothing does.
-    package func crossing(by spec: MachineSpec) -> String? {
+    ///
+    /// - Parameter realPaths: Its directories and the spec's without symbolic links, by their paths.
+    package func crossing(by spec: MachineSpec, realPaths: [String: String] = [:]) -> String? {
         if let joined = spec.networks.first(where: { $0.networkID.map(networks.contains) == true }) {
             return "the original's network \(joined.network)"
         }
@@ -48,7 +57,12 @@ package struct StackBoundary: Hashable, Codable, Sendable {
             return "the original's volume \(mount.volume)"
         }
         for share in spec.shares where share.holdsData {
-            guard let directory = directories.sorted().first(where: share.overlaps) else { continue }
+            var real: SharedFolder = share
+            real.hostPath = realPaths[share.hostPath] ?? share.hostPath
+            let shared: String? = directories.sorted().first {
+                share.overlaps($0) || real.overlaps(realPaths[$0] ?? $0)
+            }
+            guard let directory = shared else { continue }
             return "write access to the original's directory \(directory)"
         }
         if let port = spec.clusterPorts.first(where: { clusterPorts.contains($0.hostPort) }) {
@@ -153,10 +167,12 @@ extension StackRecord {
     }
 
     /// Keeps a new or changed VM of a copy from its original. Errors: ``ErrorCode/denied``, ``ErrorCode/conflict``.
-    package func confine(_ machine: inout MachineSpec) throws(CoveyError) {
+    ///
+    /// - Parameter realPaths: See ``StackBoundary/crossing(by:realPaths:)``.
+    package func confine(_ machine: inout MachineSpec, realPaths: [String: String]) throws(CoveyError) {
         try requireSettled()
         guard let fork = spec.fork else { return }
-        if let crossing = fork.boundary.crossing(by: machine) {
+        if let crossing = fork.boundary.crossing(by: machine, realPaths: realPaths) {
             throw CoveyError(
                 .denied, "stack \(metadata.name) is a copy of \(fork.original), so its VMs cannot have \(crossing)",
                 remedy: "give the copy one of its own, or omit it", resource: ResourceReference("stack", metadata.name))

@@ -14,6 +14,14 @@ package struct StackManifest: VersionedManifest, Hashable {
         }
     }
 
+    /// What restricts a stack that is a copy. It has no expiry, since a manifest must not make Covey delete a stack.
+    package struct Fork: Hashable, Codable, Sendable {
+        package var original: String
+        /// Its ids are unique, so they match nothing on another cluster.
+        package var boundary: StackBoundary
+        package var keepsLabels: Bool
+    }
+
     package static let currentVersion = 1
 
     package var version = StackManifest.currentVersion
@@ -30,11 +38,14 @@ package struct StackManifest: VersionedManifest, Hashable {
     package var secrets: [SecretNeed] = []
     /// Nil if it is from a release that backed up no directories.
     package var scope: BackupScope?
+    /// Nil if the stack is no copy.
+    package var fork: Fork?
 
     package init(_ record: StackRecord) {
         name = record.metadata.name
         declaration = record.spec.declaration
         backups = record.spec.backups
+        fork = record.spec.fork.map { Fork(original: $0.original, boundary: $0.boundary, keepsLabels: $0.keepsLabels) }
     }
 
     /// All other parts of its backup.
