@@ -16,14 +16,14 @@ import Testing
 
     @discardableResult
     private func restore(_ archive: String, to path: String, isFile: Bool = false, replaces: Bool = false) throws
-        -> String?
+        -> UnpackedDirectory
     {
         let file = try openFile(archive, .readOnly)
-        let aside = try FolderRestore(to: path).unpack(from: file.raw, isFile: isFile, replaces: replaces) { _, _ in
+        let unpacked = try FolderRestore(to: path).unpack(from: file.raw, isFile: isFile, replaces: replaces) { _, _ in
             true
         }
         try file.close()
-        return aside
+        return unpacked
     }
 
     private func listing(_ path: String) async throws -> String {
@@ -78,7 +78,8 @@ import Testing
 
         try scratch.file("taken/tool", "mine")
         #expect(throws: CoveyError.self) { try restore(archive, to: "\(scratch.path)/taken") }
-        #expect(try restore(archive, to: "\(scratch.path)/taken", replaces: true) == "\(scratch.path)/taken.aside-1")
+        #expect(
+            try restore(archive, to: "\(scratch.path)/taken", replaces: true).aside == "\(scratch.path)/taken.aside-1")
         #expect(try scratch.text("taken.aside-1/tool") == "mine")
         try scratch.folder("disk/lost+found")
         try restore(archive, to: "\(scratch.path)/disk")

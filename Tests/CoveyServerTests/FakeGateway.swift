@@ -360,7 +360,7 @@ private struct FakeBackups: BackupGateway {
     func examineDirectory(_ place: SharedFolder) throws -> DirectoryState { throw failure }
 
     func unpackDirectory(_ index: Int, in spool: SpoolToken, at place: SharedFolder, isFile: Bool, replaces: Bool)
-        throws -> String?
+        throws -> UnpackedDirectory
     { throw failure }
 
     func room(at path: String) throws -> ByteCount { throw failure }

@@ -55,10 +55,13 @@ package struct ConfinedDirectories: HostDirectories {
         return state
     }
 
-    package func unpack(_ file: String, at place: SharedFolder, isFile: Bool, replaces: Bool) async throws -> String? {
-        try await ask(about: place, file, within: Self.unpackLimit) {
+    package func unpack(_ file: String, at place: SharedFolder, isFile: Bool, replaces: Bool) async throws
+        -> UnpackedDirectory
+    {
+        let response: DirectoryProgram.Response = try await ask(about: place, file, within: Self.unpackLimit) {
             .unpack(path: place.hostPath, user: $0, group: $1, isFile: isFile, replaces: replaces)
-        }.aside
+        }
+        return response.unpacked
     }
 
     /// Asks a process that has the whole host as its share, since the place and its parents may be missing.

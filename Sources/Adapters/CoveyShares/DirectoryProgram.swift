@@ -22,7 +22,7 @@ package enum DirectoryProgram {
         var mounts: [String] = []
         var parts: [Range<Int64>] = []
         var state: DirectoryState?
-        var aside: String?
+        var unpacked: UnpackedDirectory = UnpackedDirectory()
     }
 
     /// The daemon's only argument for it.
@@ -68,7 +68,7 @@ package enum DirectoryProgram {
             let users: [ClosedRange<UInt64>] = try ids(in: "/proc/self/uid_map")
             let groups: [ClosedRange<UInt64>] = try ids(in: "/proc/self/gid_map")
             try enterShare(as: (user, group))
-            response.aside = try FolderRestore(to: path).unpack(from: archive, isFile: isFile, replaces: replaces) {
+            response.unpacked = try FolderRestore(to: path).unpack(from: archive, isFile: isFile, replaces: replaces) {
                 id, isGroup in (isGroup ? groups : users).contains { $0.contains(UInt64(id)) }
             }
         }

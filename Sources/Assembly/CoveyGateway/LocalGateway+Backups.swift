@@ -37,7 +37,7 @@ private struct LocalBackups: BackupGateway {
     }
 
     func unpackDirectory(_ index: Int, in spool: SpoolToken, at place: SharedFolder, isFile: Bool, replaces: Bool)
-        async throws -> String?
+        async throws -> UnpackedDirectory
     {
         try await reader.unpackDirectory(index, in: "\(spool)", at: place, isFile: isFile, replaces: replaces)
     }

@@ -34,14 +34,14 @@ package struct FolderRestore {
             isMovable: isMovable)
     }
 
-    /// Returns where what was there is now; nil if nothing was.
+    /// Unpacks an archive, without devices and without what lets a file run with more rights than its caller's.
     ///
     /// - Parameters:
     ///   - replaces: Whether what is there is renamed, instead of being an error.
     ///   - exists: Whether this process has an id for a user, or for a group.
     package func unpack(
         from archive: Int32, isFile: Bool, replaces: Bool, exists: @escaping (_ id: UInt32, _ isGroup: Bool) -> Bool
-    ) throws -> String? {
+    ) throws -> UnpackedDirectory {
         let state: DirectoryState = try examine()
         let isFree: Bool = state.isFree(forFile: isFile)
         guard isFree || replaces else { throw CoveyError(.conflict, "\(target) exists, and is not empty") }
@@ -53,48 +53,49 @@ package struct FolderRestore {
         try removeTree(stage)
         guard mkdir(stage, 0o700) == 0 else { throw problem("creating", Array(stage.utf8)) }
         do {
-            try Self.pinning(stage) { pinned in
-                guard let root = try fill(pinned, from: archive, isFile: isFile, exists) else { return }
+            let differences: [String] = try Self.pinning(stage) { (pinned: String) throws -> [String] in
+                let filled: (root: TarEntry?, notes: [String]) =
+                    try fill(pinned, from: archive, isFile: isFile, exists)
+                guard let root = filled.root else { return filled.notes }
                 if isInside {
                     try Self.pinning(target) { try dress($0, like: root) }
                 } else {
                     try dress(pinned, like: root)
                 }
+                return filled.notes
             }
             let aside: String? = isFree ? nil : try moveAside(target)
             try place(stage, isFile: isFile, isInside: isInside)
             try syncFolder(isInside ? target : parentFolder(target))
-            return aside
+            return UnpackedDirectory(aside: aside, differences: differences)
         } catch {
             try removeTree(stage)
             throw error
         }
     }
 
-    /// Returns the entry of the directory itself.
+    /// Returns the entry of the directory itself, and what did not come back.
     private func fill(_ stage: String, from archive: Int32, isFile: Bool, _ exists: @escaping (UInt32, Bool) -> Bool)
-        throws
-        -> TarEntry?
+        throws -> (root: TarEntry?, notes: [String])
     {
         var root: TarEntry?
+        var losses: FolderLosses = FolderLosses()
+        var notes: [String] = []
         let unpacker: Unpacker = Unpacker(Unpacker.Options(isExact: true, isPlainArchive: true), from: archive)
         unpacker.syncs = true
+        unpacker.onNote = { notes.append($0.replacing("\(stage)/", with: "")) }
         unpacker.onEntry = { entry, parts in
             guard !isFile || entry.kind == .file && parts.count == 1 else {
                 throw CoveyError(.corrupt, "the archive of a file has something else")
             }
+            guard losses.admit(&entry, parts) else { return false }
             entry.user = try Self.owner(entry.user, exists: exists(entry.user, false))
             entry.group = try Self.owner(entry.group, exists: exists(entry.group, true))
-            // Nothing in it may run with the rights of its owner.
-            entry.mode &= ~UInt32(entry.kind == .folder ? S_ISUID : S_ISUID | S_ISGID)
-            entry.attributes.removeAll { attribute in
-                !["user.", "system.posix_acl_"].contains { attribute.name.starts(with: $0.utf8) }
-            }
             if parts.isEmpty { root = entry }
             return true
         }
         try unpacker.unpack(to: stage)
-        return root
+        return (root, losses.notes + notes)
     }
 
     /// The highest id leaves a file to whoever has created it.
@@ -113,6 +114,10 @@ package struct FolderRestore {
             // It belongs to another user of the host, as the original did.
             if errno == EPERM, [Self.nobody, .max].contains(entry.user) { return }
             throw problem("changing the owner of", Array(target.utf8))
+        }
+        let time: timespec = timespec(tv_sec: Int(clamping: entry.seconds), tv_nsec: Int(clamping: entry.nanoseconds))
+        guard utimensat(AT_FDCWD, folder, [time, time], 0) == 0 else {
+            throw problem("setting the time of", Array(target.utf8))
         }
     }
 

@@ -119,11 +119,11 @@ package final class Packer {
             let name = folder.name + [47] + next
             if snapshot?.skips(name) == true {
                 guard facts.st_mode & S_IFMT == S_IFDIR else { continue }
-                let mode: UInt32 = facts.st_mode & 0o7777
-                try put(
-                    TarHeader.bytes(
-                        TarEntry(name: name + [47], kind: .folder, mode: mode, user: facts.st_uid, group: facts.st_gid))
-                )
+                let empty: TarEntry = TarEntry(
+                    name: name + [47], kind: .folder, mode: facts.st_mode & 0o7777, user: facts.st_uid,
+                    group: facts.st_gid, seconds: Int64(facts.st_mtim.tv_sec),
+                    nanoseconds: Int64(facts.st_mtim.tv_nsec))
+                try put(TarHeader.bytes(empty))
                 continue
             }
             let start: Int64 = offset

@@ -15,10 +15,10 @@ package protocol HostDirectories: Sendable {
     /// What is at a share's host path.
     func examine(_ place: SharedFolder) async throws -> DirectoryState
 
-    /// Unpacks a capture at a share's host path, and syncs it. Returns where what was there is now.
+    /// Unpacks a capture at a share's host path, and syncs it.
     ///
     /// - Parameter replaces: Whether what is there is renamed, instead of being a ``ErrorCode/conflict``.
-    func unpack(_ file: String, at place: SharedFolder, isFile: Bool, replaces: Bool) async throws -> String?
+    func unpack(_ file: String, at place: SharedFolder, isFile: Bool, replaces: Bool) async throws -> UnpackedDirectory
 }
 
 /// What a share's path leads to.

@@ -9,17 +9,26 @@ package struct BackupItem: Hashable, Codable, Sendable, CustomStringConvertible 
     package var id: String?
     /// Why it is lacking.
     package var reason: String?
+    /// What makes the next backup hold it; nil if only ``advice`` is known.
+    package var remedy: String?
 
-    package init(_ kind: Kind, _ name: String, id: String? = nil, reason: String? = nil) {
+    package init(_ kind: Kind, _ name: String, id: String? = nil, reason: String? = nil, remedy: String? = nil) {
         self.kind = kind
         self.name = name
         self.id = id
         self.reason = reason
+        self.remedy = remedy
     }
 
     package init(_ volume: Volume) { self.init(.volume, volume.metadata.name, id: "\(volume.metadata.id)") }
 
     package var description: String { "\(kind.rawValue) \(name)" }
+
+    /// What a user can do about its lack.
+    package var advice: String {
+        let usual: String = kind == .directory ? "remove the cause" : "bring \(self) back"
+        return remedy ?? "\(usual), or give it up with --exclude \(name)"
+    }
 
     /// The same for as long as it exists. A volume can change its name.
     var identity: [String?] { [kind.rawValue, kind == .volume && id != nil ? nil : name, id] }
@@ -47,9 +56,8 @@ extension Backup {
     /// Why it is no success; nil if it lacks nothing.
     package var incompleteness: CoveyError? {
         guard !lacks.isEmpty else { return nil }
-        let remedy: String =
-            lacks.contains { $0.kind == .directory }
-            ? "name a directory with --include or --exclude" : "bring that back, or give it up with --exclude NAME"
+        var seen: Set<String> = []
+        let remedy: String = lacks.prefix(20).map(\.advice).filter { seen.insert($0).inserted }.joined(separator: "; ")
         return CoveyError(
             .failure, "backup \(id) is incomplete: it lacks \(lacks.text)", remedy: remedy,
             resource: ResourceReference("backup", "\(id)"), retryable: false)

@@ -38,6 +38,18 @@ package struct BackupScope: Hashable, Codable, Sendable {
         !exclude.contains(share.plainHostPath) && (share.holdsData || include.contains(share.plainHostPath))
     }
 
+    /// The directories that a schedule with this scope never backs up, since an earlier release has set it.
+    package func unnamed(among shares: [SharedFolder]) -> [BackupItem] {
+        guard needsNames else { return [] }
+        let paths: [String] = shares.filter(covers).map(\.plainHostPath).filter { !include.contains($0) }
+        let items: [BackupItem] = paths.map { path in
+            BackupItem(
+                .directory, path, reason: "an earlier release has set the schedule, so it needs --include or --exclude",
+                remedy: "set the schedule again with --every, --include \(path) or --exclude \(path)")
+        }
+        return items.distinct
+    }
+
     /// Errors: ``ErrorCode/invalid``.
     package func check() throws(CoveyError) {
         let names: [String] = include + exclude

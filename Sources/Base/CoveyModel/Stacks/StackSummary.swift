@@ -41,7 +41,7 @@ package struct StackSummary: Hashable, Codable, Sendable {
         original = record.spec.fork?.original
         expiresAt = record.spec.fork?.expiresAt
         backups = record.spec.backups
-        backup = record.status.backup == BackupStatus() ? nil : record.status.backup
+        backup = record.status.backup == BackupStatus() ? nil : record.backupStatus(among: members)
         drill = record.status.drill
         if let obstacle = record.spec.removal?.obstacle {
             warning =

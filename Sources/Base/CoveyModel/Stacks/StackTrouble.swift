@@ -14,6 +14,14 @@ package struct StackTrouble: Hashable, Sendable {
 }
 
 extension StackRecord {
+    /// How its backups have gone, with the directories that a schedule of an earlier release has left out.
+    package func backupStatus(among members: StackMembers) -> BackupStatus {
+        var known: BackupStatus = status.backup
+        guard let scope = spec.backups?.scope, known.scheduledAt != nil, known.lacks.isEmpty else { return known }
+        known.lacks = scope.unnamed(among: members.specs.flatMap(\.shares))
+        return known
+    }
+
     package func troubles(among members: StackMembers, at now: Timestamp) -> [StackTrouble] {
         let isSettled: Bool = spec.restore == nil && unfinished == nil
         let gone: [BackupItem] = isSettled ? members.missing(by: self, except: spec.backups?.scope) : []
@@ -21,7 +29,7 @@ extension StackRecord {
         let isOverdue: Bool = isBackupOverdue(at: now, members: members)
         let messages: [(kind: StackTrouble.Kind, text: String?)] = [
             (.incomplete, gone.isEmpty ? nil : "it lacks \(names)"),
-            (.backupFailed, status.backup.problem?.message),
+            (.backupFailed, backupStatus(among: members).problem?.message),
             (.backupOverdue, isOverdue ? spec.backups?.overdueMessage : nil),
             (.drillFailed, status.drill?.lastError.map { "the last drill failed: \($0.message)" }),
             (
@@ -59,10 +67,18 @@ extension StackMembers {
     package func unreachable(present: Set<NodeID>) -> [BackupItem] {
         func isSilent(_ node: NodeID?) -> Bool { node.map(present.contains) != true }
         let silent: String = "its node sends no heartbeats"
+        func stranded(_ kind: BackupItem.Kind, _ name: String) -> BackupItem {
+            BackupItem(kind, name, reason: silent, remedy: "bring its node back, or give it up with --exclude \(name)")
+        }
+        func unready(_ name: String) -> BackupItem {
+            BackupItem(
+                .volume, name, reason: "it is not ready",
+                remedy: "wait until volume \(name) is ready, or give it up with --exclude \(name)")
+        }
         let vms: [BackupItem] = machines.filter { $0.hasOwnDisk && isSilent($0.status.node) }
-            .map { BackupItem(.vm, $0.metadata.name, reason: silent) }
+            .map { stranded(.vm, $0.metadata.name) }
         let disks: [BackupItem] = volumes.filter { $0.status.state != .ready || isSilent($0.status.node) }.map {
-            BackupItem(.volume, $0.metadata.name, reason: $0.status.state == .ready ? silent : "it is not ready")
+            $0.status.state == .ready ? stranded(.volume, $0.metadata.name) : unready($0.metadata.name)
         }
         return vms + disks
     }

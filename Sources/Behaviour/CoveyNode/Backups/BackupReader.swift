@@ -129,14 +129,14 @@ package struct BackupReader: Sendable {
 
     /// Makes a directory of a downloaded archive, and removes that. See ``HostDirectories``.
     package func unpackDirectory(_ index: Int, in upload: String, at place: SharedFolder, isFile: Bool, replaces: Bool)
-        async throws -> String?
+        async throws -> UnpackedDirectory
     {
         let file: String = path(ofDirectory: index, in: upload)
         if place.hostPath.subpath(below: drillFolder) != nil { try await node.pool.run { try makeFolder(drillFolder) } }
-        let aside: String? = try await services.host.hostDirectories()
+        let unpacked: UnpackedDirectory = try await services.host.hostDirectories()
             .unpack(file, at: place, isFile: isFile, replaces: replaces)
         try await node.pool.run { try removeFile(file) }
-        return aside
+        return unpacked
     }
 
     /// Only root can enter it.

@@ -121,18 +121,18 @@ struct RestoredDirectories: Sendable {
         return labels
     }
 
-    /// Unpacks a downloaded directory. Returns a note if something was in its place.
+    /// Unpacks a downloaded directory. Returns a note if something was in its place, or did not come back.
     func carryOut(_ write: Write, from spool: SpoolToken?) async throws -> String? {
         guard let source = write.source, let spool else {
             try await gateway.makeDrillDirectory(write.target)
             return nil
         }
         do {
-            let aside: String? = try await gateway.unpackDirectory(
+            let unpacked: UnpackedDirectory = try await gateway.unpackDirectory(
                 source.index, in: spool, at: try asCaller(write.target, bind: source.directory.bind),
                 isFile: source.directory.isFile, replaces: write.replaces)
             try await checkInner(of: write.target)
-            return aside.map { "what was at \(write.target) is now at \($0)" }
+            return unpacked.note(at: write.target)
         } catch let error as CoveyError { throw error.with(context: "directory \(write.target) was not restored") }
     }
 

@@ -26,7 +26,7 @@ package protocol BackupGateway: Sendable {
     /// These two are as in ``HostDirectories``.
     func examineDirectory(_ place: SharedFolder) async throws -> DirectoryState
     func unpackDirectory(_ index: Int, in spool: SpoolToken, at place: SharedFolder, isFile: Bool, replaces: Bool)
-        async throws -> String?
+        async throws -> UnpackedDirectory
 
     /// The free space of the file system that a path is or would be on.
     func room(at path: String) async throws -> ByteCount

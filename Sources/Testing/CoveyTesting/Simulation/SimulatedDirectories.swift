@@ -56,13 +56,15 @@ package struct SimulatedDirectories: HostDirectories {
         try await pool.run { try FolderRestore(to: place.hostPath).examine() }
     }
 
-    package func unpack(_ file: String, at place: SharedFolder, isFile: Bool, replaces: Bool) async throws -> String? {
+    package func unpack(_ file: String, at place: SharedFolder, isFile: Bool, replaces: Bool) async throws
+        -> UnpackedDirectory
+    {
         try await pool.run {
             let archive: FileDescriptor = try openFile(file, .readOnly)
-            let aside: String? = try FolderRestore(to: place.hostPath)
+            let unpacked: UnpackedDirectory = try FolderRestore(to: place.hostPath)
                 .unpack(from: archive.raw, isFile: isFile, replaces: replaces) { _, _ in true }
             try archive.close()
-            return aside
+            return unpacked
         }
     }
 }
