@@ -92,6 +92,37 @@ import Testing
         #expect(try await tool("find", scratch.path, "-name", "*covey*", "-mindepth", "1") == "")
     }
 
+    @Test("a restore keeps harmless modes, FIFOs and the times of directories, and names the files that lose a bit")
+    func modes() async throws {
+        let scratch = try Scratch()
+        for name in ["skipped/file", "shared/tool", "tmp/tool"] { try scratch.file("source/\(name)", "data") }
+        let script =
+            "cd $0; mkfifo -m 640 pipe; chmod 4755 shared/tool; chmod 2755 tmp/tool; chmod 2770 . shared; "
+            + "chmod 1777 tmp; touch -d @1000000000 . skipped"
+        try await tool("sh", "-c", script, "\(scratch.path)/source")
+        let spool = try openFile("\(scratch.path)/spool", [.writeOnly, .create])
+        let snapshot = FolderSnapshot(
+            of: "\(scratch.path)/source", isFile: false, skipping: ["/skipped"], to: spool.raw)
+        let parts = try snapshot.pass(isFinal: true)
+        try spool.close()
+        let result = try restore(try join(parts, in: scratch), to: "\(scratch.path)/copy")
+        #expect(result.differences == ["2 files have lost their setuid or setgid bits, the first being shared/tool"])
+        let facts = "cd $0; stat -c %A . shared tmp pipe tmp/tool; stat -c %Y . skipped"
+        let shown = try await tool("sh", "-c", facts, "\(scratch.path)/copy")
+        #expect(shown == "drwxrws---\ndrwxrws---\ndrwxrwxrwt\nprw-r-----\n-rwxr-xr-x\n1000000000\n1000000000\n")
+    }
+
+    @Test("a restore names the devices that it leaves out")
+    func devices() throws {
+        let scratch = try Scratch()
+        let root = TarEntry(name: Array("./".utf8), kind: .folder, mode: 0o755, user: getuid(), group: getgid())
+        let device = TarEntry(name: Array("./null".utf8), kind: .characters(major: 1, minor: 3))
+        try archive([(root, []), (device, [])], into: "\(scratch.path)/tar")
+        let result = try restore("\(scratch.path)/tar", to: "\(scratch.path)/data")
+        #expect(result.note(at: "/data") == "in /data, 1 device was left out: null")
+        #expect(try listFolder("\(scratch.path)/data").isEmpty)
+    }
+
     @Test("a forged archive writes nothing outside its directory, and leaves nothing")
     func forged() throws {
         let scratch = try Scratch()

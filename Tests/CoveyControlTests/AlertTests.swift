@@ -153,6 +153,47 @@ private final class AlertWorld: Sendable {
         }
     }
 
+    @Test("a blocked failover fires after half a minute, and ends with its condition")
+    func blockedFailover() {
+        AlertWorld.run { world in
+            try await world.backUp("db", fails: false)
+            let machines = world.repositories.machines
+            let id = try await machines.get(.standard, "db").metadata.id
+            let block = Condition(
+                type: .failoverBlocked, state: .yes, reason: "NoReplica", message: "it has no replica",
+                since: world.time.wallClock)
+            _ = try await machines.updateStatus(id) { $0.conditions.set(block) }
+            world.start()
+            await world.pass(25)
+            #expect(world.heard.isEmpty)
+            await world.pass(20)
+            _ = try await machines.updateStatus(id) { $0.conditions.removeAll { $0.type == .failoverBlocked } }
+            await world.pass(11)
+            let alert = "CoveyFailoverBlocked/vm/\(Tenant.standard)/db"
+            #expect(world.heard == ["firing \(alert)", "resolved \(alert)"])
+        }
+    }
+
+    @Test("a volume without its replica fires after five minutes, and ends when it has one")
+    func unprotectedVolume() {
+        AlertWorld.run { world in
+            let volumes = world.repositories.volumes
+            let made = try await volumes.create(
+                .standard, name: "data", spec: VolumeSpec(size: .mebibytes(16)), node: nodeID(0), requestID: "data")
+            let id = made.volume.metadata.id
+            _ = try await volumes.updateStatus(id) { $0.replication = VolumeReplication(intervalMilliseconds: 60_000) }
+            world.start()
+            await world.pass(295)
+            #expect(world.heard.isEmpty)
+            await world.pass(20)
+            let replica = VolumeReplica(node: nodeID(1), takenAt: world.time.wallClock, source: "copy")
+            _ = try await volumes.updateStatus(id) { $0.replication?.replica = replica }
+            await world.pass(11)
+            let alert = "CoveyVolumeUnprotected/volume/\(Tenant.standard)/data"
+            #expect(world.heard == ["firing \(alert)", "resolved \(alert)"])
+        }
+    }
+
     @Test("a store outage is sent, and resolves no other alert")
     func outage() {
         AlertWorld.run { world in

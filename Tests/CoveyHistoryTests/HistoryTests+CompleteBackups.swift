@@ -106,7 +106,7 @@ extension HistoryTests {
                 kept.map { $0.heldFor.map(\.name) } == [[data], []]
                     && kept.map { $0.lacks.map(\.name) } == [[], [data]])
             #expect(try await scenario.covey("backup ls db").contains("incomplete: lacks directory \(data)"))
-            #expect(try await scenario.covey("backup create db", exits: 1).contains(data))
+            #expect(try await scenario.covey("backup create db", exits: 1).contains("bring \(data) back"))
             let manual = try #require(try await scenario.backups("db").last { !$0.scheduled })
             #expect(try await scenario.covey("backup verify \(manual.id)", exits: 1).contains(data))
             try await scenario.covey("backup schedule db --exclude /data")
@@ -118,6 +118,35 @@ extension HistoryTests {
             #expect(try await scenario.covey("backup schedule all --every 1h --keep 1", exits: 2).contains("--include"))
             #expect(try await scenario.covey("backup create all", exits: 1).contains("backup store"))
             try await scenario.covey("backup create all --include /s")
+        }
+    }
+
+    @Test("a bind volume that nothing mounts is lacking until it is excluded")
+    func unmountedBindVolume() async throws {
+        try await Scenario.with(networks: true) { scenario in
+            try await scenario.createProject()
+            let idle = scenario.path("idle")
+            let options = #"{"device":"\#(idle)","o":"bind"}"#
+            let labels = "--label covey.stack=shop --label covey.binder=\(getuid())"
+            try await scenario.covey("volume create idle --size 16M \(labels) --label covey.docker.options=\(options)")
+            let said = try await scenario.covey("backup create --stack shop", exits: 1)
+            #expect(said.contains("directory \(idle) (no container mounts") && said.contains("--exclude idle"))
+            try await scenario.covey("backup create --stack shop --exclude idle")
+            try await scenario.covey("backup create --stack shop --exclude \(idle)")
+        }
+    }
+
+    @Test("the restore of a VM and of a stack names the files that lose their setuid bit")
+    func restoreNamesLosses() async throws {
+        try await Scenario.with(networks: true) { scenario in
+            try await scenario.createProject()
+            try #require(chmod(scenario.path("data/rows"), 0o4755) == 0)
+            try await scenario.covey("backup create --stack shop")
+            let part = try #require(try await scenario.backups("db").first)
+            for what in ["--stack shop --as t", "\(part.id) --as alone"] {
+                let said = try await scenario.attempt("backup restore \(what) --yes").error
+                #expect(said.contains("1 file has lost its setuid or setgid bit: rows"))
+            }
         }
     }
 

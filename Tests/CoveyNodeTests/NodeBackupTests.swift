@@ -177,6 +177,7 @@ extension Pair {
             try await pair.a.eventually("it is incomplete") { try await pair.condition()?.reason == "Incomplete" }
             let error = try await pair.a.wait(pair.backUp(scheduled: true)).status.error
             #expect(error?.message.contains("directory /srv/db (an earlier release") == true)
+            #expect(error?.remedy?.hasPrefix("set the schedule again with --every") == true)
             #expect(pair.a.backups.all.filter(\.isComplete).map(\.backup.lacks.count) == [0, 1])
         }
     }

@@ -36,7 +36,7 @@ struct ResticTests {
             id: Self.ids.next(), store: "s", vm: "db", vmID: metadata.id, tenant: "t",
             takenAt: Timestamp(milliseconds: 5), size: ByteCount(3), scheduled: true)
         backup.holds = [BackupItem(.directory, "/srv/a, b: é", id: "node")]
-        backup.lacks = [BackupItem(.directory, "/", reason: "it is the root, so it needs --include")]
+        backup.lacks = [BackupItem(.directory, "/", reason: "it is the root, so it needs --include", remedy: "add it")]
         return (backup, manifest)
     }
 

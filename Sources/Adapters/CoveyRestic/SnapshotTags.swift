@@ -51,7 +51,9 @@ enum SnapshotTags {
 
     /// Its fields, with colons between them. restic splits a tag at its commas, so a field is in Base64.
     private static func text(of item: BackupItem) -> String {
-        let fields: [String] = [item.name, item.id ?? "", String(item.reason?.prefix(300) ?? "")]
+        var fields: [String] = [item.name, item.id ?? "", String(item.reason?.prefix(300) ?? "")]
+        // A command that is cut short would mislead.
+        if let remedy = item.remedy, remedy.utf8.count <= 600 { fields.append(remedy) }
         return ([item.kind.rawValue] + fields.map { Data($0.utf8).base64EncodedString() }).joined(separator: ":")
     }
 
@@ -62,7 +64,7 @@ enum SnapshotTags {
             return bytes.flatMap { $0.isEmpty ? nil : String(decoding: $0, as: UTF8.self) }
         }
         let kind: BackupItem.Kind = parts.first.flatMap { BackupItem.Kind(rawValue: String($0)) } ?? .vm
-        return BackupItem(kind, field(1) ?? "", id: field(2), reason: field(3))
+        return BackupItem(kind, field(1) ?? "", id: field(2), reason: field(3), remedy: field(4))
     }
 
     private static func ancestor(_ text: String) -> BackupLineage.Ancestor? {

@@ -41,7 +41,7 @@ final class BackupScheduler: Sendable {
             }
             return .seconds(1)
         }
-        let unnamed: [BackupItem] = machine.unnamedDirectories
+        let unnamed: [BackupItem] = machine.spec.backups?.scope.unnamed(among: machine.spec.shares) ?? []
         if !unnamed.isEmpty, machine.status.backup?.scheduledAt != nil, machine.status.backup?.lacks.isEmpty == true {
             try await repositories.backupRequests.record(for: id) { $0?.lacks = unnamed }
             return .seconds(1)
@@ -83,14 +83,5 @@ final class BackupScheduler: Sendable {
         }
         requested.withLock { $0[id] = nil }
         return false
-    }
-}
-
-extension VirtualMachine {
-    /// The directories that its schedule has never backed up, since an earlier release has set that.
-    fileprivate var unnamedDirectories: [BackupItem] {
-        guard let scope = spec.backups?.scope, scope.needsNames else { return [] }
-        return spec.shares.filter(scope.covers).map(\.plainHostPath).filter { !scope.include.contains($0) }
-            .map { BackupItem(.directory, $0, reason: DirectoryCopies.unnamed) }.distinct
     }
 }

@@ -30,7 +30,6 @@ final class DirectoryCopies: Sendable {
 
     /// The longest that guests stay paused for their directories.
     static let pauseLimit: Duration = .seconds(30)
-    static let unnamed: String = "an earlier release has set the schedule, so it needs --include or --exclude"
     private static let passLimit: Duration = .seconds(3 * 3600)
     /// A pass that takes longer is followed by another before the pause.
     private static let briefPass: Duration = .seconds(1)
@@ -80,7 +79,9 @@ final class DirectoryCopies: Sendable {
 
     /// Brings all copies to the present. Their writers must be paused.
     @Sendable func fix() async throws {
-        let late: String = "it changes too much to be copied in a pause of \(Self.pauseLimit.text); use a volume for it"
+        let late: CoveyError = CoveyError(
+            .deadline, "it changes too much to be copied in a pause of \(Self.pauseLimit.text)",
+            remedy: "keep that data in a volume, or leave its busy part out with --exclude")
         try await withThrowingDiscardingTaskGroup { group in
             for (path, capture) in captures {
                 group.addTask {
@@ -100,7 +101,8 @@ final class DirectoryCopies: Sendable {
     func result(for machine: VirtualMachine) -> CopiedDirectories {
         var result: CopiedDirectories = CopiedDirectories(scope: scope)
         for path in Set(machine.spec.shares.filter(scope.covers).map(\.plainHostPath)).sorted() {
-            let late: BackupItem = BackupItem(.directory, path, reason: "it was mounted meanwhile")
+            let late: BackupItem = BackupItem(
+                .directory, path, reason: "it was mounted meanwhile", remedy: "repeat the backup")
             let entry: Entry = entries.withLock { $0[path] } ?? Entry(lacks: [late])
             result.lacks += entry.lacks
             guard var copy = entry.copy else { continue }
@@ -141,9 +143,12 @@ final class DirectoryCopies: Sendable {
     ) async throws {
         let path: String = share.plainHostPath
         let isNamed: Bool = scope.include.contains(path)
-        guard isNamed || !scope.needsNames else {
-            throw CoveyError(.invalid, Self.unnamed)
+        if let unnamed = scope.unnamed(among: [share]).first {
+            entries.withLock { $0[path] = Entry(lacks: [unnamed]) }
+            return
         }
+        let naming: String = "add --include \(path) or --exclude \(path)"
+        let restart: String = "restart vm \(machine.metadata.name)"
         let excluded: [String] = scope.exclude.compactMap { $0.subpath(below: path) }
         let served: [UInt64]? = try await servedIdentity(of: share, in: machine)
         let spool: String = try await real(node.layout.diskCopies)
@@ -152,10 +157,13 @@ final class DirectoryCopies: Sendable {
             let reason: String? = [path, source.path].lazy.compactMap {
                 BackupScope.sensitivity(of: $0, home: source.home, own: own)
             }.first
-            if let reason, !isNamed { throw CoveyError(.invalid, "\(reason), so it needs --include or --exclude") }
+            if let reason, !isNamed {
+                throw CoveyError(.invalid, "\(reason), so it needs --include or --exclude", remedy: naming)
+            }
             guard source.isFile || served ?? source.identity == source.identity else {
                 throw CoveyError(
-                    .conflict, "it was replaced on the host, and the VM keeps the old one until it restarts")
+                    .conflict, "it was replaced on the host, and the VM keeps the old one until it restarts",
+                    remedy: restart)
             }
             self.realPaths.use { $0[path] = source.path }
             return excluded + self.links(in: path) + [spool.subpath(below: source.path)].compactMap(\.self)
@@ -171,18 +179,23 @@ final class DirectoryCopies: Sendable {
         }
         .map {
             BackupItem(
-                .directory, $0, reason: "it is a mount, which is not followed; mount it by itself, or --exclude it")
+                .directory, $0, reason: "it is a mount, which is not followed",
+                remedy: "mount \($0) into the VM by itself, or give it up with --exclude \($0)")
         }
         entries.withLock {
             $0[path] = Entry(
                 capture: capture, copy: CopiedDirectories.Copy(directory: directory, file: file), lacks: lacks)
         }
         guard isNamed || capture.size <= BackupScope.largestUnnamed else {
-            throw CoveyError(.invalid, "it has over \(BackupScope.largestUnnamed), so it needs --include or --exclude")
+            throw CoveyError(
+                .invalid, "it has over \(BackupScope.largestUnnamed), so it needs --include or --exclude",
+                remedy: naming)
         }
         let needed: ByteCount = ByteCount(capture.size.bytes + ByteCount.gibibytes(1).bytes)
         guard try await node.pool.run({ try freeSpace(in: spool) }) > needed else {
-            throw CoveyError(.exhausted, "its copy needs \(needed.rounded) of free space on the node")
+            throw CoveyError(
+                .exhausted, "its copy needs \(needed.rounded) of free space on the node",
+                remedy: "free space in \(spool)")
         }
         try await pass(capture, path)
     }
@@ -208,16 +221,27 @@ final class DirectoryCopies: Sendable {
     }
 
     /// Gives a directory up if `body` fails, and frees its space.
-    private func attempt(_ path: String, ifLate late: String? = nil, _ body: () async throws -> Void) async throws {
+    private func attempt(_ path: String, ifLate late: CoveyError? = nil, _ body: () async throws -> Void) async throws {
         do { try await body() } catch let cause where !Task.isCancelled {
             let error: CoveyError = .wrapping(cause)
-            let reason: String = error.code == .deadline ? late ?? error.message : error.message
+            let shown: CoveyError = error.code == .deadline ? late ?? error : error
+            let remedy: String? = shown.remedy ?? Self.remedy(for: shown.code, at: path)
+            let item: BackupItem = BackupItem(.directory, path, reason: shown.message, remedy: remedy)
             let old: Entry? = entries.withLock {
-                $0.updateValue(Entry(lacks: [BackupItem(.directory, path, reason: reason)]), forKey: path)
+                $0.updateValue(Entry(lacks: [item]), forKey: path)
             }
             old?.capture?.close()
             if let file = old?.copy?.file { try await node.pool.run { try removeFile(file) } }
         }
+    }
+
+    /// For an error that has none of its own.
+    private static func remedy(for code: ErrorCode, at path: String) -> String? {
+        let steps: [ErrorCode: String] = [
+            .notFound: "bring \(path) back", .denied: "let the user who has mounted \(path) read all of it",
+            .conflict: "repeat the backup while nothing on the host changes \(path)",
+        ]
+        return steps[code].map { "\($0), or give it up with --exclude \(path)" }
     }
 
     private func real(_ path: String) async throws -> String {

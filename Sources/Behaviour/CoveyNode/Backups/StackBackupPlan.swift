@@ -37,6 +37,7 @@ struct StackBackupPlan: Sendable {
         self.scope = scope
         manifest.scope = scope
         lacking = members.missing(by: record, except: scope) + unreachable.filter { !scope.exclude.contains($0.name) }
+        lacking += members.unmountedDirectories(except: scope)
         var work: [NodeID: StackBackupRequest.Share] = [:]
         let empty = StackBackupRequest.Share(leader: leader, peers: [])
 
@@ -47,7 +48,9 @@ struct StackBackupPlan: Sendable {
             if isReadable || part == nil { manifest.machines.append(.init(machine, part: part)) }
             if !isReadable, part != nil, machine.spec.service != nil {
                 lacking += machine.spec.shares.filter(scope.covers).map {
-                    BackupItem(.directory, $0.plainHostPath, reason: "the node of a replica sends no heartbeats")
+                    BackupItem(
+                        .directory, $0.plainHostPath, reason: "the node of a replica sends no heartbeats",
+                        remedy: "bring its node back, or give it up with --exclude \($0.plainHostPath)")
                 }
             }
             guard isReadable, let part, let node = machine.status.node else { continue }
@@ -88,7 +91,11 @@ struct StackBackupPlan: Sendable {
             manifest.machines.map(\.resource.spec) + manifest.services.map(\.spec.current.machine)
         let unread: [BackupItem] = specs.flatMap(\.shares).filter(scope.covers).map(\.plainHostPath)
             .filter { !known.contains(.directory, $0) }
-            .map { BackupItem(.directory, $0, reason: "no VM that has run on a node with heartbeats mounts it") }
+            .map {
+                BackupItem(
+                    .directory, $0, reason: "no VM that has run on a node with heartbeats mounts it",
+                    remedy: "start a VM that mounts it, bring its node back, or give it up with --exclude \($0)")
+            }
         return (lacking + reported + unread).distinct
     }
 

@@ -55,9 +55,9 @@ struct BackupRestore: Sendable {
             let machine: VirtualMachine = try await addMachine(&draft, undo)
             // They come last, since they have no undo.
             for (index, write) in plan.directories.writes.enumerated() {
-                do { _ = try await plan.directories.carryOut(write, from: directories) } catch var error as CoveyError
-                    where index > 0
-                {
+                do {
+                    if let note = try await plan.directories.carryOut(write, from: directories) { draft.note(note) }
+                } catch var error as CoveyError where index > 0 {
                     let written: String = plan.directories.writes.prefix(index).map(\.target).abridged
                     error.remedy = "remove \(written), which it has written" + (error.remedy.map { "; \($0)" } ?? "")
                     throw error

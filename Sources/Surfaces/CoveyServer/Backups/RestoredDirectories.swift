@@ -1,4 +1,5 @@
 internal import CoveyModel
+internal import CoveyRepositories
 internal import CoveyStorage
 internal import CoveySystem
 internal import FoundationEssentials
@@ -389,13 +390,5 @@ struct RestoredDirectories: Sendable {
             hostPath: path, path: "", uid: rights.uid, gid: rights.gid, groups: rights.groups)
         place.bind = bind
         return place
-    }
-}
-
-extension [String: String] {
-    /// The options of a Docker volume with these labels, if it stands for a host directory.
-    var bindOptions: [String: String]? {
-        guard self[Volume.binderLabel] != nil, let text = self[Volume.optionsLabel] else { return nil }
-        return try? JSONDecoder().decode([String: String].self, from: Data(text.utf8))
     }
 }

@@ -6,7 +6,7 @@ internal import CoveySystem
 struct ScopeNames: Sendable {
     let shares: [SharedFolder]
     /// A bind volume's name stands for its directory.
-    let volumes: [Volume]
+    var volumes: [Volume]
     /// The members and volumes that may be given up.
     var lacking: [BackupItem] = []
 
@@ -104,6 +104,8 @@ extension ServiceContext {
         var names: ScopeNames = try await scopeNames(of: members.specs, in: tenant)
         let present: Set<NodeID> = try await repositories.nodes.present().union([settings.node])
         names.lacking = members.missing(by: record, except: nil) + members.unreachable(present: present)
+        names.lacking += members.unmountedDirectories(except: BackupScope())
+        names.volumes += members.volumes
         return names
     }
 }

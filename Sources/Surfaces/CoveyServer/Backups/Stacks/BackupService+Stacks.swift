@@ -39,6 +39,8 @@ extension BackupService {
         if request.hasVerifyEvery, let drill = schedule?.drill { try checkDrill(drill, of: members, in: tenant) }
         let record = try await stacks.change(tenant, members.name) { record in
             let before = record.spec.backups
+            // What the old schedule has left out is lacking until a backup has it.
+            record.status.backup = record.backupStatus(among: members)
             record.spec.backups = schedule
             // After a failure, a drill is due at once. Without drills, nothing would end the failure.
             if schedule?.drill == nil, before?.drill != nil || request.hasVerifyEvery { record.status.drill = nil }

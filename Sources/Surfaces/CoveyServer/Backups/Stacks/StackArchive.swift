@@ -77,8 +77,12 @@ struct StackArchive: Sendable {
             guard !wanted.isEmpty else { continue }
             let older: StackManifest = try await source.catalog.gateway.engine.manifest(
                 StackManifest.self, of: candidate, in: source.access)
+            // A restore writes only the directories that a member mounts.
+            let specs: [MachineSpec] =
+                manifest.machines.map(\.resource.spec) + manifest.services.map(\.spec.current.machine)
+            let mounted: Set<String> = Set(specs.flatMap(\.shares).map(\.plainHostPath))
             let found: [BackupItem] = wanted.filter {
-                $0.kind == .directory ? holds.contains(.directory, $0.name) : older.has($0)
+                $0.kind == .directory ? mounted.contains($0.name) && holds.contains(.directory, $0.name) : older.has($0)
             }
             guard !found.isEmpty else { continue }
             let before: [BackupItem] = manifest.items
