@@ -363,6 +363,8 @@ private struct FakeBackups: BackupGateway {
         throws -> UnpackedDirectory
     { throw failure }
 
+    func undoUnpack(at place: SharedFolder, to before: DirectoryState, aside: String?) throws { throw failure }
+
     func room(at path: String) throws -> ByteCount { throw failure }
 
     var drillFolder: String { "/drills" }

@@ -64,6 +64,12 @@ package struct ConfinedDirectories: HostDirectories {
         return response.unpacked
     }
 
+    package func undoUnpack(at place: SharedFolder, to before: DirectoryState, aside: String?) async throws {
+        _ = try await ask(about: place, "/dev/null", within: Self.walkLimit) {
+            .undo(before: before, aside: aside, user: $0, group: $1)
+        }
+    }
+
     /// Asks a process that has the whole host as its share, since the place and its parents may be missing.
     private func ask(
         about place: SharedFolder, _ file: String, within limit: Duration,

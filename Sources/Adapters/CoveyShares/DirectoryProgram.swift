@@ -11,9 +11,10 @@ package enum DirectoryProgram {
     enum Request: Codable, Sendable {
         case measure(identity: [UInt64], isFile: Bool, skipping: [String])
         case pass(isFinal: Bool)
-        /// These two need the host's root directory as the share. The ids are the user's own in the namespace.
+        /// These three need the host's root directory as the share. The ids are the user's own in the namespace.
         case examine(path: String, user: UInt32, group: UInt32)
         case unpack(path: String, user: UInt32, group: UInt32, isFile: Bool, replaces: Bool)
+        case undo(before: DirectoryState, aside: String?, user: UInt32, group: UInt32)
     }
 
     struct Response: Codable, Sendable {
@@ -63,7 +64,10 @@ package enum DirectoryProgram {
         case .pass(let isFinal): response.parts = try snapshot?.pass(isFinal: isFinal) ?? []
         case .examine(let path, let user, let group):
             try enterShare(as: (user, group))
-            response.state = try FolderRestore(to: path).examine()
+            response.state = try RestoreUndo.examine(path)
+        case .undo(let before, let aside, let user, let group):
+            try enterShare(as: (user, group))
+            try RestoreUndo.run(to: before, aside: aside)
         case .unpack(let path, let user, let group, let isFile, let replaces):
             let users: [ClosedRange<UInt64>] = try ids(in: "/proc/self/uid_map")
             let groups: [ClosedRange<UInt64>] = try ids(in: "/proc/self/gid_map")

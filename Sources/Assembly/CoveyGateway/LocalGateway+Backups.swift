@@ -42,6 +42,10 @@ private struct LocalBackups: BackupGateway {
         try await reader.unpackDirectory(index, in: "\(spool)", at: place, isFile: isFile, replaces: replaces)
     }
 
+    func undoUnpack(at place: SharedFolder, to before: DirectoryState, aside: String?) async throws {
+        try await reader.undoUnpack(at: place, to: before, aside: aside)
+    }
+
     func room(at path: String) async throws -> ByteCount { try await reader.room(at: path) }
 
     var drillFolder: String { reader.drillFolder }

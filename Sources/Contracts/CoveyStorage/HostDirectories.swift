@@ -19,6 +19,13 @@ package protocol HostDirectories: Sendable {
     ///
     /// - Parameter replaces: Whether what is there is renamed, instead of being a ``ErrorCode/conflict``.
     func unpack(_ file: String, at place: SharedFolder, isFile: Bool, replaces: Bool) async throws -> UnpackedDirectory
+
+    /// Removes what was unpacked at a share's host path, and brings back what was there.
+    ///
+    /// - Parameters:
+    ///   - before: What ``examine(_:)`` found there before.
+    ///   - aside: Where that is now; nil if it was not renamed.
+    func undoUnpack(at place: SharedFolder, to before: DirectoryState, aside: String?) async throws
 }
 
 /// What a share's path leads to.

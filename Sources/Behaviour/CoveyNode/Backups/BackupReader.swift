@@ -139,6 +139,11 @@ package struct BackupReader: Sendable {
         return unpacked
     }
 
+    /// See ``HostDirectories``.
+    package func undoUnpack(at place: SharedFolder, to before: DirectoryState, aside: String?) async throws {
+        try await services.host.hostDirectories().undoUnpack(at: place, to: before, aside: aside)
+    }
+
     /// Only root can enter it.
     package var drillFolder: String { node.layout.drills }
 

@@ -53,15 +53,9 @@ struct BackupRestore: Sendable {
             source.progress(OperationStage(name: "create", state: .running))
             try await addNetworks(plan, undo)
             let machine: VirtualMachine = try await addMachine(&draft, undo)
-            // They come last, since they have no undo.
-            for (index, write) in plan.directories.writes.enumerated() {
-                do {
-                    if let note = try await plan.directories.carryOut(write, from: directories) { draft.note(note) }
-                } catch var error as CoveyError where index > 0 {
-                    let written: String = plan.directories.writes.prefix(index).map(\.target).abridged
-                    error.remedy = "remove \(written), which it has written" + (error.remedy.map { "; \($0)" } ?? "")
-                    throw error
-                }
+            for write in plan.directories.writes {
+                let note: String? = try await plan.directories.carryOut(write, from: directories, undo: undo)
+                if let note { draft.note(note) }
             }
             guard plan.schedule != nil || !machine.spec.shares.isEmpty else { return machine }
             _ = try await repositories.machines.updateSpec(machine.metadata.id) { spec in

@@ -39,7 +39,8 @@ extension BackupRestore {
         try names.resolve(&options)
         try options.requireAcceptance(ofLacking: backup.lacks, in: backup.id)
         let request: RestoredDirectories.Request = RestoredDirectories.Request(
-            options: options, copy: isCopy ? name : nil, starts: starts, isLenient: manifest.scope == nil)
+            options: options, copy: isCopy ? name : nil, starts: starts, isLenient: manifest.scope == nil,
+            store: source.access.store.spec.location)
         var plan: RestorePlan = try await draft(named: name, request, isInCluster: isInCluster)
         if options.keeps.contains(.backups) {
             plan.schedule = try await RestoredSchedules(source, isCopy: true, options, plan.directories)

@@ -50,6 +50,8 @@ struct RestoredDirectories: Sendable {
         var drill: DrillSite?
         /// The directories that stay in use on this node, each with what uses it.
         var used: [String: String] = [:]
+        /// Where the backup is. No directory is written to it.
+        var store: BackupLocation?
     }
 
     /// One host path of one node, and those that mount it.
@@ -123,15 +125,30 @@ struct RestoredDirectories: Sendable {
     }
 
     /// Unpacks a downloaded directory. Returns a note if something was in its place, or did not come back.
-    func carryOut(_ write: Write, from spool: SpoolToken?) async throws -> String? {
+    ///
+    /// - Parameter undo: Gets what puts the place back as it was.
+    func carryOut(_ write: Write, from spool: SpoolToken?, undo: UndoList? = nil) async throws -> String? {
         guard let source = write.source, let spool else {
             try await gateway.makeDrillDirectory(write.target)
             return nil
         }
         do {
+            let place: SharedFolder = try asCaller(write.target, bind: source.directory.bind)
+            // The directories of a drill are removed with its site.
+            let before: DirectoryState? =
+                if undo != nil, request.drill == nil { try await gateway.examineDirectory(place) } else { nil }
+            if let before, before.content == .missing {
+                // A failure leaves the parents that it has created. What is at the place by then is not from here.
+                undo?.add { [gateway] in
+                    guard try await gateway.examineDirectory(place).content == .missing else { return }
+                    try await gateway.undoUnpack(at: place, to: before, aside: nil)
+                }
+            }
             let unpacked: UnpackedDirectory = try await gateway.unpackDirectory(
-                source.index, in: spool, at: try asCaller(write.target, bind: source.directory.bind),
-                isFile: source.directory.isFile, replaces: write.replaces)
+                source.index, in: spool, at: place, isFile: source.directory.isFile, replaces: write.replaces)
+            if let before {
+                undo?.add { [gateway] in try await gateway.undoUnpack(at: place, to: before, aside: unpacked.aside) }
+            }
             try await checkInner(of: write.target)
             return unpacked.note(at: write.target)
         } catch let error as CoveyError { throw error.with(context: "directory \(write.target) was not restored") }
@@ -146,7 +163,7 @@ struct RestoredDirectories: Sendable {
             guard real.subpath(below: outer) == nil else { continue }
             throw CoveyError(
                 .denied, "a link in it leads the mount of \(place) out of it, to \(real)",
-                remedy: "remove \(target), and repeat the restore with a --dir OLD=NEW for that mount")
+                remedy: "remove \(target) if it is left, and repeat the restore with a --dir OLD=NEW for that mount")
         }
     }
 
@@ -293,6 +310,13 @@ struct RestoredDirectories: Sendable {
     private mutating func hasRoom(for write: Write, at place: String) async throws -> Bool {
         guard let directory = write.source?.directory else { return true }
         let elsewhere: String = "choose another place: --dir \(directory.path)=NEW"
+        if case .directory(let path)? = request.store {
+            let store: String = await real(path)
+            if place.subpath(below: store) != nil || store.subpath(below: place) != nil {
+                _ = refuse(.invalid, "\(write.target) overlaps the backup store", elsewhere)
+                return false
+            }
+        }
         for (path, user) in request.used.sorted(by: { $0.key < $1.key })
         where await real(path).subpath(below: place) != nil {
             _ = refuse(.conflict, "\(user) uses \(path), which the restore would replace", "stop that, or \(elsewhere)")
@@ -308,7 +332,8 @@ struct RestoredDirectories: Sendable {
 
     /// A path without symbolic links, as far as the caller can see it.
     private func real(_ path: String) async -> String {
-        (try? await gateway.examineDirectory(asCaller(path, bind: true)))?.path ?? path
+        guard let place = try? asCaller(path, bind: true) else { return path }
+        return await gateway.realPath(of: place)
     }
 
     private mutating func planWithoutData(_ mount: Mount, at target: String, isNamed: Bool, isExcluded: Bool)

@@ -69,7 +69,10 @@ struct MachineResolution: Sendable {
         spec.volumes = try await volumes(spec.volumes, tenant: tenant)
         spec.shares = shares
         try await settleSharing(of: &spec, tenant: tenant)
-        try await context.stackRecord(of: request.labels, in: tenant)?.confine(&spec)
+        if let stack = try await context.stackRecord(of: request.labels, in: tenant) {
+            let realPaths: [String: String] = try await context.realPaths(of: spec, in: [stack])
+            try stack.confine(&spec, realPaths: realPaths)
+        }
         spec.imageID = image?.metadata.id
         spec.kernelID = kernel?.metadata.id
         return spec

@@ -67,6 +67,7 @@ extension VirtualMachineService {
         }
         let labels = machine.metadata.labels
         let stacks = try await context.stackRecords(from: labels, to: wish.labels(after: labels), in: tenant)
+        let realPaths: [String: String] = try await context.realPaths(of: machine.spec, in: stacks)
         let changed = try await context.repositories.machines.change(
             machine.metadata.id, expected: expected,
             requestID: context.requestID(request.requestID), parameters: asked, dryRun: request.dryRun
@@ -81,7 +82,7 @@ extension VirtualMachineService {
             try validation.check(labels: current.metadata.labels)
             try validation.check(environment: current.spec.environment)
             if wish.life.idle != nil { try current.checkIdle() } else { try current.spec.checkIdle() }
-            for stack in stacks { try stack.confine(&current.spec) }
+            for stack in stacks { try stack.confine(&current.spec, realPaths: realPaths) }
             if let drivers { try validation.check(newDriverOf: current.spec, facts: drivers) }
             if let refusal = plan(old, current).refusal { throw refusal }
         }

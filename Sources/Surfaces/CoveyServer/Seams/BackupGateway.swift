@@ -23,10 +23,11 @@ package protocol BackupGateway: Sendable {
     /// Gives a VM of this node that has never run the downloaded root disk of `original`.
     func installRootDisk(in disks: SpoolToken, of machine: MachineID, original: MachineID) async throws
 
-    /// These two are as in ``HostDirectories``.
+    /// These three are as in ``HostDirectories``.
     func examineDirectory(_ place: SharedFolder) async throws -> DirectoryState
     func unpackDirectory(_ index: Int, in spool: SpoolToken, at place: SharedFolder, isFile: Bool, replaces: Bool)
         async throws -> UnpackedDirectory
+    func undoUnpack(at place: SharedFolder, to before: DirectoryState, aside: String?) async throws
 
     /// The free space of the file system that a path is or would be on.
     func room(at path: String) async throws -> ByteCount

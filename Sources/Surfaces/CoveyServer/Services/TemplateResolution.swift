@@ -59,7 +59,8 @@ struct TemplateResolution {
         if !change.machine.isEmpty { try await apply(change.machine, to: &machine) }
         try context.validation.check(labels: machine.metadata.labels)
         let stacks = try await context.stackRecords(from: old.metadata.labels, to: machine.metadata.labels, in: tenant)
-        for stack in stacks { try stack.confine(&machine.spec) }
+        let realPaths: [String: String] = try await context.realPaths(of: machine.spec, in: stacks)
+        for stack in stacks { try stack.confine(&machine.spec, realPaths: realPaths) }
         guard machine.spec != old.spec else { return machine }
         try await context.validation(on: nil).check(machine.spec)
         try Caller.acting.check(creating: machine.spec, in: tenant)

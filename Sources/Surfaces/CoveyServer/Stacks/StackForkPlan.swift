@@ -160,8 +160,9 @@ struct StackForkPlan: Sendable {
                 members[index].spec.shares[place].tag = share.tag
             }
             var trial = MachineSpec(image: "")
-            trial.shares = member.spec.shares
-            if let crossing = boundary.crossing(by: trial) {
+            trial.shares = members[index].spec.shares
+            let realPaths: [String: String] = try await context.realPaths(of: trial, against: [boundary])
+            if let crossing = boundary.crossing(by: trial, realPaths: realPaths) {
                 throw CoveyError(
                     .invalid, "it would have \(crossing)", remedy: "give the copy another directory: --dir OLD=NEW")
             }

@@ -141,7 +141,8 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
             volume: volume.metadata.name, path: MachineValidation.plain(request.path), readOnly: request.readOnly)
         var trial = machine.spec
         trial.volumes = [VolumeMount(volume: mount.volume, volumeID: volume.metadata.id, path: mount.path)]
-        try await context.stackRecord(of: machine.metadata.labels, in: Tenant(named: request.tenant))?.confine(&trial)
+        try await context.stackRecord(of: machine.metadata.labels, in: Tenant(named: request.tenant))?
+            .confine(&trial, realPaths: [:])
         _ = try await context.awake(machine)
         return answer(
             try await context.repositories.volumes.attach(volume.metadata.id, to: machine.metadata.id, as: mount))

@@ -53,7 +53,11 @@ package struct SimulatedDirectories: HostDirectories {
     }
 
     package func examine(_ place: SharedFolder) async throws -> DirectoryState {
-        try await pool.run { try FolderRestore(to: place.hostPath).examine() }
+        try await pool.run { try RestoreUndo.examine(place.hostPath) }
+    }
+
+    package func undoUnpack(at place: SharedFolder, to before: DirectoryState, aside: String?) async throws {
+        try await pool.run { try RestoreUndo.run(to: before, aside: aside) }
     }
 
     package func unpack(_ file: String, at place: SharedFolder, isFile: Bool, replaces: Bool) async throws

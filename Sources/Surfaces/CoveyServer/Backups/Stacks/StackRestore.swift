@@ -56,7 +56,7 @@ struct StackRestore: Sendable {
     private func begin() async throws {
         let backup = plan.archive.backup
         let schedule = try schedules.backups(plan.archive.manifest.backups)
-        let fork: StackFork? = plan.names.isCopy ? try await confinement() : nil
+        let fork: StackFork? = try await plan.confinement()
         let hasRecord: Bool = try await repositories.stacks.record(tenant, plan.names.stack) != nil
         try await repositories.stacks.change(tenant, plan.names.stack) { record in
             try record.requireSettled()
@@ -78,23 +78,6 @@ struct StackRestore: Sendable {
             }
             record.spec.restore = plan.progress
         }
-    }
-
-    /// What keeps the VMs that join the copy later from its original.
-    private func confinement() async throws -> StackFork {
-        let manifest: StackManifest = plan.archive.manifest
-        var fork: StackFork = StackFork(of: manifest.name, requestID: "restore-\(plan.archive.backup.id)")
-        fork.boundary =
-            try await repositories.stacks.record(tenant, manifest.name)?.spec.fork?.boundary ?? StackBoundary()
-        fork.boundary.add(try await repositories.stacks.members(tenant, manifest.name))
-        fork.boundary.directories.formUnion(plan.workloads.flatMap(\.original.spec.directoryItems).map(\.name))
-        fork.keepsLabels = plan.wish.options.keeps.contains(.labels)
-        guard let site = plan.wish.drill else { return fork }
-        // The original may have a directory that Covey's own are in.
-        fork.boundary.directories = fork.boundary.directories.filter { site.folder.subpath(below: $0) == nil }
-        fork.isDrill = true
-        fork.expiresAt = repositories.now().advanced(by: StackDrill.lease)
-        return fork
     }
 
     private func addNetwork(_ network: NetworkRequest) async throws {

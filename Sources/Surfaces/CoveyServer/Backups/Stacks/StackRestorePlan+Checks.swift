@@ -20,6 +20,7 @@ extension StackRestorePlan {
         }
         try await preflight.attempt { [self] in try checkPermissions() }
         try await preflight.attempt { [self] in try checkKernelSharing() }
+        try await preflight.attempt { [self] in try await checkBoundary() }
 
         let needed = Set(planned.flatMap(\.spec.secretNames)).sorted()
         let needs = needed.map { name in archive.manifest.secrets.first { $0.name == name } ?? SecretNeed(name: name) }

@@ -154,7 +154,8 @@ struct StackRestorePlan: Sendable {
             done: progress.directories, drill: wish.drill,
             used: wish.replaces
                 ? try await archive.source.usedDirectories(except: wish.replacement?.machines.map(\.metadata.id) ?? [])
-                : [:])
+                : [:],
+            store: archive.source.access.store.spec.location)
         directories = try await RestoredDirectories(
             of: members, from: sources, request, gateway: archive.source.catalog.gateway)
         conflicts += directories.problems
