@@ -112,6 +112,17 @@ import Testing
         #expect(shown == "drwxrws---\ndrwxrws---\ndrwxrwxrwt\nprw-r-----\n-rwxr-xr-x\n1000000000\n1000000000\n")
     }
 
+    @Test("the restored directory itself gets its extended attributes")
+    func attributes() async throws {
+        let scratch = try Scratch()
+        var root = TarEntry(name: Array("./".utf8), kind: .folder, mode: 0o755, user: getuid(), group: getgid())
+        root.attributes = [TarEntry.Attribute(name: Array("user.team".utf8), value: Array("shop".utf8))]
+        try archive([(root, [])], into: "\(scratch.path)/tar")
+        #expect(try restore("\(scratch.path)/tar", to: "\(scratch.path)/data").differences.isEmpty)
+        let read = "import os, sys; print(os.getxattr(sys.argv[1], 'user.team').decode())"
+        #expect(try await tool("python3", "-c", read, "\(scratch.path)/data") == "shop\n")
+    }
+
     @Test("a restore names the devices that it leaves out")
     func devices() throws {
         let scratch = try Scratch()

@@ -57,12 +57,8 @@ package struct FolderRestore {
                 let filled: (root: TarEntry?, notes: [String]) =
                     try fill(pinned, from: archive, isFile: isFile, exists)
                 guard let root = filled.root else { return filled.notes }
-                if isInside {
-                    try Self.pinning(target) { try dress($0, like: root) }
-                } else {
-                    try dress(pinned, like: root)
-                }
-                return filled.notes
+                return try filled.notes
+                    + (isInside ? Self.pinning(target) { try dress($0, like: root) } : dress(pinned, like: root))
             }
             let aside: String? = isFree ? nil : try moveAside(target)
             try place(stage, isFile: isFile, isInside: isInside)
@@ -109,16 +105,22 @@ package struct FolderRestore {
         return .max
     }
 
-    private func dress(_ folder: String, like entry: TarEntry) throws {
+    /// Returns what did not come back.
+    private func dress(_ folder: String, like entry: TarEntry) throws -> [String] {
         guard chown(folder, entry.user, entry.group) == 0, chmod(folder, entry.mode) == 0 else {
             // It belongs to another user of the host, as the original did.
-            if errno == EPERM, [Self.nobody, .max].contains(entry.user) { return }
+            if errno == EPERM, [Self.nobody, .max].contains(entry.user) { return [] }
             throw problem("changing the owner of", Array(target.utf8))
         }
         let time: timespec = timespec(tv_sec: Int(clamping: entry.seconds), tv_nsec: Int(clamping: entry.nanoseconds))
         guard utimensat(AT_FDCWD, folder, [time, time], 0) == 0 else {
             throw problem("setting the time of", Array(target.utf8))
         }
+        for attribute in entry.attributes
+        where withPath(attribute.name, { setxattr(folder, $0, attribute.value, attribute.value.count, 0) }) != 0 {
+            return ["the extended attributes of the directory itself were skipped"]
+        }
+        return []
     }
 
     private func place(_ stage: String, isFile: Bool, isInside: Bool) throws {

@@ -1,4 +1,3 @@
-internal import CCovey
 internal import CoveyModel
 internal import CoveySystem
 internal import Glibc
@@ -48,13 +47,6 @@ package final class PackedFile: Sendable {
         guard got > 0 else { throw CoveyError(.conflict, "\(path) was truncated while being read") }
         bytes.removeLast(bytes.count - got)
         return bytes
-    }
-
-    /// Frees the space of a range, which is zeros afterwards, if the file system can.
-    package func discard(_ range: Range<Int64>) throws {
-        let writable: FileDescriptor = try openFile(path, [.writeOnly, .noFollow])
-        _ = covey_punch_hole(writable.raw, range.lowerBound, Int64(range.count))
-        try writable.close()
     }
 
     /// Like ``read(at:limit:)``, into a pipe and without a copy. Returns the number of bytes.

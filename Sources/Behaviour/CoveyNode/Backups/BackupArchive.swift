@@ -16,21 +16,10 @@ struct BackupArchive: Sendable {
 
     private static let chunk: Int64 = 1 << 20
 
-    /// How much is discarded at a time. As much again stays, since a pipe refers to the file's pages.
-    private static let discardStep: Int64 = 32 << 20
-
     private let files: [PackedFile]
-    /// How many of the first files give up their space as they are written.
-    private let consumed: Int
-    private let hasDiscarded: Guarded<Bool> = Guarded(false)
 
     /// Opens files that nobody writes to.
-    ///
-    /// - Parameter consumes: Whether `files` are copies that nothing else needs.
-    init(_ files: [(name: String, path: String)], directories: [CopiedDirectories.Copy] = [], consumes: Bool = false)
-        throws
-    {
-        consumed = consumes ? files.count : 0
+    init(_ files: [(name: String, path: String)], directories: [CopiedDirectories.Copy] = []) throws {
         self.files =
             try files.map { try PackedFile($0.path, as: $0.name) }
             + directories.enumerated().map { try PackedFile($1.file, parts: $1.parts, as: Self.directory($0)) }
@@ -47,25 +36,17 @@ struct BackupArchive: Sendable {
 
     /// The same without the end of the archive.
     func writeFiles(to pipe: Int32, progress: (Int64) -> Void) throws {
-        guard !hasDiscarded.use({ $0 }) else {
-            throw CoveyError(.failure, "the upload cannot be repeated", remedy: "back it up again")
-        }
         var done: Int64 = 0
-        for (index, file) in files.enumerated() {
+        for file in files {
             try writeAll(pipe, TarHeader.bytes(file.entry))
             for piece in file.sources {
                 var offset = piece.offset
-                var kept: Int64 = piece.offset
                 while offset < piece.offset + piece.length {
                     let limit = min(Self.chunk, piece.offset + piece.length - offset)
                     let count = try file.send(to: pipe, from: offset, limit: limit)
                     offset += count
                     done += count
                     progress(done)
-                    guard index < consumed, offset - kept >= 2 * Self.discardStep else { continue }
-                    hasDiscarded.use { $0 = true }
-                    try file.discard(kept..<(kept + Self.discardStep))
-                    kept += Self.discardStep
                 }
             }
             try writeAll(pipe, file.padding)

@@ -99,8 +99,7 @@ struct BackupWriter: Sendable {
         to access: BackupAccess, after early: EarlyUpload? = nil, progress: @escaping DiskCopies.Progress = { _, _ in }
     ) async throws -> Backup {
         let engine = try host.backupEngine()
-        // The members of a stack may share the copy of a volume.
-        let (manifest, head, archive) = try await describe(disks, directories, consumes: stack == nil)
+        let (manifest, head, archive) = try await describe(disks, directories)
         let metadata = disks.machine.metadata
         let size: ByteCount = ByteCount(head.size.bytes + archive.size.bytes)
         var backup = Backup(
@@ -125,8 +124,19 @@ struct BackupWriter: Sendable {
                 try rest(pipe)
             }
         }
+        // The members of a stack may share the copy of a volume.
+        async let freed: Void = free(stack == nil ? Array(disks.volumes.values) : [])
         try await engine.write(backup, to: access, manifest: manifest)
+        await freed
         return backup
+    }
+
+    /// Empties copies, which takes about as long as a manifest does. Their removal follows in any case.
+    private func free(_ copies: [String]) async {
+        guard !copies.isEmpty else { return }
+        _ = try? await node.pool.run { @Sendable () throws in
+            for path in copies { try openFile(path, [.writeOnly, .truncate, .noFollow]).close() }
+        }
     }
 
     /// Stores files that belong to no VM as a part of a stack's backup.
@@ -181,7 +191,7 @@ struct BackupWriter: Sendable {
     }
 
     /// Returns the manifest, the beginning of the archive with the kernel, and the rest of that.
-    private func describe(_ disks: CopiedDisks, _ directories: CopiedDirectories, consumes: Bool) async throws -> (
+    private func describe(_ disks: CopiedDisks, _ directories: CopiedDirectories) async throws -> (
         BackupManifest, BackupArchive, BackupArchive
     ) {
         let spec = disks.machine.spec
@@ -214,7 +224,7 @@ struct BackupWriter: Sendable {
             (
                 manifest,
                 try BackupArchive([(BackupArchive.kernel, kernel.elf), (BackupArchive.modules, kernel.tools)]),
-                try BackupArchive(files, directories: directories.copies, consumes: consumes)
+                try BackupArchive(files, directories: directories.copies)
             )
         }
     }
