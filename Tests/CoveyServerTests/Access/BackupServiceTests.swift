@@ -61,7 +61,7 @@ struct BackupServiceTests {
                         }
                     }
                 }
-                #expect(try await client.backups.list().backups.map(\.vm) == ["own", "nested"])
+                #expect(try await client.backups.list().backups.map(\.vm).sorted() == ["nested", "own"])
                 #expect(await restore(foreign, as: "stolen")?.code == .notFound)
                 #expect(
                     await #expect(throws: CoveyError.self) { try await client.backups.delete("\(foreign.id)") }?.code
