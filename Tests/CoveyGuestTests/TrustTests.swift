@@ -26,9 +26,10 @@ private func block(_ text: String) -> String { "-----BEGIN CERTIFICATE-----\n\(t
 
     private func certificates(_ path: String?) -> [String] { PEM.certificates(in: TrustFile.read(path ?? "")) }
 
-    private func trust(_ loop: EventLoop, isOwn: Bool = true) -> GuestTrust {
+    private func trust(_ loop: EventLoop, isOwn: Bool = true, watching: String? = nil) -> GuestTrust {
         let trust = GuestTrust(
-            loop: loop, directory: "\(root)/run", findStore: { [store] in store }, isOwn: { _ in isOwn })
+            loop: loop, directory: "\(root)/run", findStore: { [store] in store }, isOwn: { _ in isOwn },
+            watching: watching)
         trust.install([c])
         return trust
     }
@@ -123,23 +124,66 @@ private func block(_ text: String) -> String { "-----BEGIN CERTIFICATE-----\n\(t
         try write("certs/bundle", a)
         let own = try write("own.pem", b)
         let certifi = try write("venv/lib/python3.13/site-packages/certifi/cacert.pem", a + block("DDDD"))
-        try write(".gitconfig", "[http]\n\tsslCAInfo = \(own)\n")
+        let gits = try write("git.pem", b)
+        try write(".gitconfig", "[http]\n\tsslCAInfo = \(gits)\n")
         let variables = trust(loop).prepare([
             "HOME": root, "PATH": "\(root)/venv/bin", "CURL_CA_BUNDLE": own, "NODE_EXTRA_CA_CERTS": own,
             "SSL_CERT_FILE": "/missing", "DENO_CERT": "/missing",
         ])
         #expect(certificates(variables["CURL_CA_BUNDLE"]) == [b, c])
         #expect(certificates(variables["NODE_EXTRA_CA_CERTS"]) == [b, c])
-        #expect(Set(certificates(variables["GIT_SSL_CAINFO"])).isSuperset(of: [a, b, c]))
-        #expect(Set(certificates(variables["REQUESTS_CA_BUNDLE"])).isSuperset(of: [a, b, c, block("DDDD")]))
+        #expect(variables["GIT_SSL_CAINFO"] == nil && variables["REQUESTS_CA_BUNDLE"] == nil)
+        #expect(certificates(gits) == [b, c])
         #expect(variables["SSL_CERT_FILE"] == nil && variables["DENO_CERT"] == nil)
-        #expect(certificates(own) == [b] && certificates(certifi).count == 2)
+        #expect(certificates(own) == [b] && certificates(certifi) == [a, block("DDDD"), c])
 
         let following = trust(loop)
         let joined = following.prepare(["HOME": root, "SSL_CERT_FILE": own])["SSL_CERT_FILE"]
         try write("own.pem", b + a)
         try loop.turn(limit: .seconds(10))
         withExtendedLifetime(following) { #expect(certificates(joined) == [b, a, c]) }
+    }
+
+    @Test("no variable is introduced that a program prefers to the CAs that it names")
+    func ownChoice() throws {
+        try write("certs/bundle", a)
+        let trust = trust(try EventLoop())
+        let introduced = ["SSL_CERT_FILE", "GRPC_DEFAULT_SSL_ROOTS_FILE_PATH", "NODE_EXTRA_CA_CERTS", "DENO_CERT"]
+        #expect(Set(trust.prepare(["HOME": root]).keys) == Set(introduced))
+        #expect(trust.prepare(["HOME": root, "SSL_CERT_DIR": "\(root)/private"])["SSL_CERT_FILE"] == nil)
+        let named = ["HOME": root, "REQUESTS_CA_BUNDLE": try write("own.pem", b)]
+        #expect(certificates(trust.prepare(named)["REQUESTS_CA_BUNDLE"]) == [b, c])
+    }
+
+    @Test("certifi gets the current certificates where a command finds it, and loses only those again")
+    func certifi() throws {
+        try write("certs/bundle", a)
+        let files = try ["app/.venv", "tool"].map {
+            try write("\($0)/lib/python3.13/site-packages/certifi/cacert.pem", a)
+        }
+        let trust = trust(try EventLoop())
+        _ = trust.prepare(
+            ["HOME": root], arguments: ["sh", "-c", "\(root)/tool/bin/python x"], directory: "\(root)/app")
+        #expect(files.map(certificates) == [[a, c], [a, c]])
+        try TrustFile.write(Array(block("DDDD").utf8), to: files[0], .append)
+        trust.install([b])
+        #expect(files.map(certificates) == [[a, block("DDDD"), b], [a, b]])
+        #expect(ProgramBundle.withoutSection(TrustFile.read(files[1])) == Array(a.utf8))
+    }
+
+    @Test("a certifi that is installed while a command runs gets them at once", .enabled(if: geteuid() == 0))
+    func installedLater() throws {
+        try write("certs/bundle", a)
+        let loop = try EventLoop()
+        let trust = trust(loop, watching: root)
+        _ = trust.prepare(["HOME": root])
+        let files = ["env/lib/python3.13/site-packages", "checkout/vendor"].map { "\(root)/\($0)/certifi/cacert.pem" }
+        for file in files.reversed() {
+            try makeFolder(parentFolder(file))
+            try TrustFile.write(Array(a.utf8), to: file, .create)
+        }
+        for _ in 0..<10_000 where certificates(files[0]).count == 1 { try loop.turn(limit: .milliseconds(5)) }
+        withExtendedLifetime(trust) { #expect(files.map(certificates) == [[a, c], [a]]) }
     }
 
     @Test("a store that is mounted from elsewhere is not written")

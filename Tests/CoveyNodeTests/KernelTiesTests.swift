@@ -64,6 +64,24 @@ struct KernelTiesTests {
         }
     }
 
+    @Test("two long-running writers of a directory need one kernel, unless either is a job or opts out")
+    func secondWriters() {
+        func changed(_ change: (inout VirtualMachine) -> Void) -> KernelTies {
+            var machine = container("/a/b", owner: nil).machine
+            change(&machine)
+            return KernelTies(machine, sources: [nil])
+        }
+        let first = container("/a")
+        #expect(first.contested(with: changed { _ in }) == "/a/b")
+        #expect(KernelNeighbours(first, among: [changed { _ in }]).rivals.count == 1)
+        let exempt = [
+            changed { $0.spec.removeWhenStopped = true }, changed { $0.spec.shares[0].noLock = true },
+            changed { $0.metadata.labels["covey.nolock"] = "true" }, changed { $0.spec.shares[0].readOnly = true },
+        ]
+        for other in exempt { #expect(first.contested(with: other) == nil && other.contested(with: first) == nil) }
+        #expect(SharedFolder("/a:/b:nolock").map { [$0.noLock, !$0.readOnly, $0.path == "/b"] } == [true, true, true])
+    }
+
     @Test("a reader follows a writer of its directory, but never merges two groups")
     func readers() {
         let writers = [container("/p/a"), container("/p/b"), container("/p/b/c")]

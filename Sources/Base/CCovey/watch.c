@@ -1,5 +1,6 @@
 #include "covey_watch.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <linux/openat2.h>
 #include <linux/securebits.h>
@@ -58,4 +59,24 @@ int covey_watch_directory(int group, int directory, uint8_t *key) {
     memcpy(key, &system.f_fsid, sizeof system.f_fsid);
     memcpy(key + sizeof system.f_fsid, handle, length);
     return (int)(sizeof system.f_fsid + length);
+}
+
+int covey_writes_open(const char *mount) {
+    int group = fanotify_init(FAN_CLOEXEC | FAN_NONBLOCK, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    if (group < 0 || fanotify_mark(group, FAN_MARK_ADD | FAN_MARK_MOUNT, FAN_CLOSE_WRITE, AT_FDCWD, mount) == 0)
+        return group;
+    int cause = errno;
+    close(group);
+    errno = cause;
+    return -1;
+}
+
+int covey_writes_read(int group, int *files) {
+    struct fanotify_event_metadata events[COVEY_WRITES_AT_ONCE];
+    ssize_t length = read(group, events, sizeof events);
+    if (length < 0) return -1;
+    int count = 0;
+    for (size_t index = 0; index < (size_t)length / sizeof *events; index++)
+        if (events[index].fd >= 0) files[count++] = events[index].fd;
+    return count;
 }

@@ -174,20 +174,22 @@ class Order(Case):
             run("docker unpause", name)
             eventually(lambda name=name, sizes=sizes: int(sh(name, f"wc -c </d/{name}")) not in sizes)
 
-    def test_a_reader_of_two_vms_gets_copies_of_one_instant_and_a_writer_a_remedy(self):
+    def test_a_job_that_reads_two_vms_gets_copies_of_one_instant_and_others_a_remedy(self):
         # b counts only what a has counted before.
         start("a", "-v one:/d", "sh -c 'mkdir /w; httpd -h /w; while :; do echo >>/d/n; sync; cp /d/n /w; done'")
         start("b", "-v two:/d", "sh -c 'while :; do wget -qO /d/new http://a/n && mv /d/new /d/n; sync; done'")
         eventually(lambda: sh("b", "test -s /d/n; echo $?") == "0")
         count = "sh -c 'for n in 1 2 1 2; do wc -c </$n/n; sleep 0.5; done; touch /1/x'"
-        line = f"docker run --name job -v one:/1:ro -v two:/2:ro busybox {count}"
+        line = f"docker run --rm --name job -v one:/1:ro -v two:/2:ro busybox {count}"
         done = subprocess.run(line, shell=True, capture_output=True, text=True, timeout=600, check=False)
         one, two, *again = map(int, done.stdout.split())
         self.assertEqual(again, [one, two])
         self.assertGreaterEqual(one, two)
         self.assertRegex(done.stderr, r"(?s)copies of one, two.*Read-only")
-        self.assertIn("VolumeCopies", [condition["type"] for condition in status("job")["conditions"]])
-        run("docker rm job")
+        for lasting in ("--name web", "--rm"):
+            reader = f"docker run -d {lasting} -v one:/1:ro -v two:/2:ro busybox sleep 900"
+            self.assertIn("two VMs", run(reader, code=125))
+        run("docker rm web")
         self.assertEqual(kernels("a", "b"), 2)
         refusal, output = follow_remedy("docker run --rm -v one:/1 -v two:/2 busybox ls /1/n /2/n")
         self.assertIn("two VMs", refusal)

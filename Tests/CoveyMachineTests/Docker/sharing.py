@@ -94,10 +94,13 @@ class Sharing(Case):
         run("covey fork a")
         self.assertEqual(run("docker run --rm -v data:/d busybox cat /d/common"), sh("a-1", "cat /d/common"))
 
-    def test_a_vm_of_its_own_on_the_same_directory_gets_a_warning(self):
+    def test_a_vm_of_its_own_on_the_same_directory_is_refused_unless_it_opts_out(self):
         start("a", f"-v {self.directory}:/d")
-        output = run("sh -c", f"covey run -d --name own --share {self.directory}:/d busybox:latest sleep 900 2>&1")
-        self.assertIn("locks do not span", output)
+        share = f"--share {self.directory}:/d"
+        refusal = run(f"covey vm create --name second {share} busybox:latest", code=4)
+        self.assertRegex(refusal, r"(?s)vm a also writes to.*:nolock")
+        self.assertIn("locks do not span", run("sh -c", f"covey run --rm {share} busybox:latest true 2>&1"))
+        run(f"covey run -d --name own {share}:nolock busybox:latest sleep 900")
         eventually(lambda: "SeparateLocks" in run("covey vm inspect own -o json"))
 
     def test_a_crash_of_the_kernel_restarts_all_members_together(self):

@@ -26,4 +26,11 @@ int covey_watch_open(void);
 #define COVEY_WATCH_KEY_BYTES 144
 int covey_watch_directory(int group, int directory, uint8_t *key);
 
+// A fanotify group that reports each file of a mount that is closed after it was open for writing.
+int covey_writes_open(const char *mount);
+
+// Reads the next of them as open descriptors, and returns their number.
+#define COVEY_WRITES_AT_ONCE 64
+int covey_writes_read(int group, int *files);
+
 #endif

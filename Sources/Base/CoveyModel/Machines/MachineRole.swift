@@ -54,4 +54,13 @@ extension MachineSpec {
         if removeWhenStopped { return .temporary }
         return claimsAtStart ? .container : .ordinary
     }
+
+    /// An annotation of a container whose client does not wait for it.
+    package static var detachedAnnotation: String { "detached" }
+
+    /// Whether it runs once, and is then removed.
+    package var isJob: Bool { task != nil || removeWhenStopped }
+
+    /// Whether a copy of a volume at its start serves it as well as the volume. A server would keep stale data.
+    package var mayReadCopies: Bool { isJob && ports.isEmpty && annotations?[Self.detachedAnnotation] == nil }
 }

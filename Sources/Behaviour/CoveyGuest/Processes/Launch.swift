@@ -103,7 +103,9 @@ func launch(_ request: GuestExecRequest, _ defaults: ProgramDefaults) throws(Lau
     var environment = defaults.environment.merging(program.environment) { $1 }
     if environment["PATH"] == nil { environment["PATH"] = defaultSearchPath }
     if environment["HOME"] == nil { environment["HOME"] = identity.home }
-    environment.merge(defaults.trust?.prepare(environment, arguments: program.arguments) ?? [:]) { $1 }
+    let trusting: [String: String]? = defaults.trust?.prepare(
+        environment, arguments: program.arguments, directory: program.workingDirectory ?? defaults.folder)
+    environment.merge(trusting ?? [:]) { $1 }
     var directory =
         program.workingDirectory ?? defaults.folder ?? (request.isLogin && fileExists(identity.home) ? "~" : "/")
     if request.isLogin {

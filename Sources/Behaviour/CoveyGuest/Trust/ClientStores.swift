@@ -2,21 +2,30 @@ internal import CoveySystem
 internal import Glibc
 
 /// Where a process, and those that it starts, would find their CAs without Covey.
+///
+/// A variable that a program prefers to its own settings is never introduced: requests prefers `REQUESTS_CA_BUNDLE` and
+/// `CURL_CA_BUNDLE` to a session's `verify`, and git, pip and npm prefer theirs to a project's configuration.
 struct ClientStores {
     /// Variables whose file is trusted beside a program's own CAs.
     static let adding = ["NODE_EXTRA_CA_CERTS", "DENO_CERT"]
 
-    /// Variables whose file replaces a program's own CAs, and that matter only if they are set.
-    private static let optional = ["CURL_CA_BUNDLE", "AWS_CA_BUNDLE", "CARGO_HTTP_CAINFO", "NIX_SSL_CERT_FILE"]
-
-    /// The same, where configuration files can name the file too. A relative path is in the home directory.
-    private static let configurable = [
-        (variable: "GIT_SSL_CAINFO", key: "sslcainfo", files: ["/etc/gitconfig", ".gitconfig", ".config/git/config"]),
-        (variable: "PIP_CERT", key: "cert", files: ["/etc/pip.conf", ".pip/pip.conf", ".config/pip/pip.conf"]),
-        (variable: "npm_config_cafile", key: "cafile", files: ["/usr/local/etc/npmrc", ".npmrc"]),
+    /// Variables that matter only if they are set.
+    private static let optional: [String] = [
+        "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE", "AWS_CA_BUNDLE", "CARGO_HTTP_CAINFO", "NIX_SSL_CERT_FILE",
+        "GIT_SSL_CAINFO", "PIP_CERT", "npm_config_cafile", "NPM_CONFIG_CAFILE",
     ]
 
-    private static let pythonBundles = ["certifi/cacert.pem", "grpc/_cython/_credentials/roots.pem"]
+    /// The settings that name a file. A relative path is in the home directory.
+    private static let settings: [(key: String, files: [String])] = [
+        ("sslcainfo", ["/etc/gitconfig", ".gitconfig", ".config/git/config"]),
+        ("cert", ["/etc/pip.conf", ".pip/pip.conf", ".config/pip/pip.conf"]),
+        ("cafile", ["/usr/local/etc/npmrc", ".npmrc"]),
+    ]
+
+    /// What Python's packages bring along. pip has a certifi of its own.
+    static let pythonBundles: [String] = [
+        "certifi/cacert.pem", "grpc/_cython/_credentials/roots.pem", "botocore/cacert.pem",
+    ]
 
     let environment: [String: String]
     let home: String
@@ -29,21 +38,12 @@ struct ClientStores {
     var sources: [String: [String]] {
         var sources: [String: [String]] = [:]
         let usual = usual
-        for variable in Self.optional + ["NPM_CONFIG_CAFILE"] { sources[variable] = named(by: variable) }
-        for (variable, key, files) in Self.configurable {
-            let configured = files.flatMap { Self.values(of: key, in: $0.hasPrefix("/") ? $0 : "\(home)/\($0)") }
-            // A setting may be for one server only, and the variable is for all.
-            sources[variable] = named(by: variable) ?? (configured.isEmpty ? nil : configured + usual)
-        }
-        let directories = (environment["SSL_CERT_DIR"] ?? "")[...].parts(58).map { String($0) }
-        // pip and requests prefer this variable to their other settings.
-        let shadowed = ["CURL_CA_BUNDLE", "PIP_CERT"].flatMap { sources[$0] ?? [] }
-        let defaults = [
-            "SSL_CERT_FILE": usual + directories.filter { $0 != system.map(parentFolder) },
-            "REQUESTS_CA_BUNDLE": usual + shadowed, "GRPC_DEFAULT_SSL_ROOTS_FILE_PATH": usual,
-        ]
-        // Without other CAs, a variable would take away those that are built into a program.
-        for (variable, files) in defaults { sources[variable] = named(by: variable) ?? (usual.isEmpty ? [] : files) }
+        for variable in Self.optional { sources[variable] = named(by: variable) }
+        // Without other CAs, a variable would take away those that are built into a program. These two name only
+        // defaults, but httpx and rustls would no longer keep to a directory that the process has been given.
+        let hasDirectory: Bool = environment["SSL_CERT_DIR"].map { $0 != system.map(parentFolder) } ?? false
+        sources["SSL_CERT_FILE"] = named(by: "SSL_CERT_FILE") ?? (hasDirectory ? [] : usual)
+        sources["GRPC_DEFAULT_SSL_ROOTS_FILE_PATH"] = named(by: "GRPC_DEFAULT_SSL_ROOTS_FILE_PATH") ?? usual
         sources = sources.filter { !$0.value.isEmpty }
         for variable in Self.adding {
             // A file that does not exist yet may be written before the program reads it.
@@ -51,6 +51,25 @@ struct ClientStores {
             if !files.isEmpty || environment[variable, default: ""].isEmpty { sources[variable] = files }
         }
         return sources
+    }
+
+    /// The files that get Covey's CAs in place: those of Python's packages, and those that settings name.
+    ///
+    /// - Parameter directory: Where the process starts.
+    func programBundles(arguments: [String], directory: String?) -> [String] {
+        let words: [Substring] = arguments.filter { $0.utf8.count < 4096 }.flatMap { $0[...].parts(32) }
+        let programs: [String] = words.prefix(256).map { String($0) }.compactMap { word in
+            word.hasPrefix("/") ? word : directory.map { "\($0)/\(word)" }
+        }
+        var prefixes: [String] = self.prefixes + ["\(home)/.local"] + [environment["VIRTUAL_ENV"]].compactMap(\.self)
+        prefixes += programs.map(parentFolder).filter { $0.hasSuffix("/bin") }.map(parentFolder)
+        prefixes += directory.map { ["\($0)/.venv", "\($0)/venv"] } ?? []
+        let names: [String] = Self.pythonBundles + ["pip/_vendor/certifi/cacert.pem"]
+        let python: [String] = packages(in: Array(Set(prefixes))).flatMap { folder in names.map { "\(folder)/\($0)" } }
+        let configured: [String] = Self.settings.flatMap { key, files in
+            files.flatMap { Self.values(of: key, in: $0.hasPrefix("/") ? $0 : "\(home)/\($0)") }
+        }
+        return python.filter(fileExists) + configured
     }
 
     /// The trust stores of Java, with the password that a command line or a variable gives.
@@ -75,12 +94,20 @@ struct ClientStores {
 
     private var searchPath: [String] { (environment["PATH"] ?? "")[...].parts(58).map { String($0) } }
 
-    /// What programs without a setting trust. The distribution's own Python uses its bundle.
-    private var usual: [String] {
-        let prefixes = searchPath.filter { $0.hasSuffix("/bin") && $0 != "/bin" && $0 != "/usr/bin" }.map(parentFolder)
-        let packages = (prefixes + ["\(home)/.local"]).flatMap { TrustFile.expand("lib/python3*", in: $0) }
+    /// The installations on `PATH`, except the distribution's, whose Python uses its bundle.
+    private var prefixes: [String] {
+        searchPath.filter { $0.hasSuffix("/bin") && $0 != "/bin" && $0 != "/usr/bin" }.map(parentFolder)
+    }
+
+    private func packages(in prefixes: [String]) -> [String] {
+        prefixes.flatMap { TrustFile.expand("lib/python3*", in: $0) }
             .flatMap { ["\($0)/site-packages", "\($0)/dist-packages"] }
-        let python = packages.flatMap { directory in Self.pythonBundles.map { "\(directory)/\($0)" } }
+    }
+
+    /// What programs without a setting trust.
+    private var usual: [String] {
+        let packages: [String] = packages(in: prefixes + ["\(home)/.local"])
+        let python = packages.flatMap { directory in Self.pythonBundles.prefix(2).map { "\(directory)/\($0)" } }
         let found = [system].compactMap(\.self) + (python + prefixes.map { "\($0)/ssl/cacert.pem" }).filter(fileExists)
         guard found.isEmpty else { return found }
         return (packages.map { "\($0)/pip/_vendor/certifi/cacert.pem" } + [fallback].compactMap(\.self)).filter(

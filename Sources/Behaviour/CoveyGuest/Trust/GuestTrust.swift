@@ -4,14 +4,20 @@ internal import Glibc
 
 /// Makes a VM's programs trust some CAs beside all that they trust already.
 ///
-/// The distribution's store and Java's get them on the disk. Other programs get variables, which name a bundle of
+/// The distribution's store, Java's and each ``ProgramBundle`` get them on the disk. Other programs get variables, which name a bundle of
 /// Covey's CAs and those that the program would have used.
 package final class GuestTrust {
     private let directory: String
     private let findStore: () -> SystemStore?
     private let isOwn: (String) -> Bool
     private let bundles: JoinedBundles
+    private let loop: EventLoop
+    /// Where packages are watched; nil for nowhere.
+    private let watched: String?
+    private var watch: PackageWatch?
     private var certificates: [String] = []
+    /// The programs' own bundles that have been found.
+    private var known: Set<String> = []
     /// What is to be installed before the next process starts.
     private var pending: [String]?
     /// Whether Java's stores may have certificates of an earlier boot.
@@ -25,8 +31,10 @@ package final class GuestTrust {
     /// Continues with what an earlier agent of this boot has installed.
     init(
         loop: EventLoop, directory: String = "/run/covey/etc", findStore: @escaping () -> SystemStore? = { .current },
-        isOwn: @escaping (String) -> Bool = TrustFile.isOnRootDisk
+        isOwn: @escaping (String) -> Bool = TrustFile.isOnRootDisk, watching watched: String? = "/"
     ) {
+        self.loop = loop
+        self.watched = watched
         self.directory = directory
         self.findStore = findStore
         self.isOwn = isOwn
@@ -48,6 +56,7 @@ package final class GuestTrust {
         if !certificates.isEmpty { store(Array(certificates.joined().utf8), in: ownBundle) }
         bundles.set(certificates)
         if let store = findStore() { settle(store) }
+        for path in known { settle(bundle: path) }
     }
 
     /// The same, but only when a process is prepared.
@@ -69,7 +78,9 @@ package final class GuestTrust {
     func offer(publicRoots: [UInt8]) { if !publicRoots.isEmpty, !hasPublicRoots { store(publicRoots, in: hostBundle) } }
 
     /// Brings the stores of a new process up to date, and returns the variables that it needs.
-    func prepare(_ environment: [String: String], arguments: [String] = []) -> [String: String] {
+    func prepare(_ environment: [String: String], arguments: [String] = [], directory: String? = nil)
+        -> [String: String]
+    {
         if let pending { install(pending) }
         guard !certificates.isEmpty || hasLeftovers else { return [:] }
         let system = systemStore
@@ -78,7 +89,10 @@ package final class GuestTrust {
         )
         let java = clients.javaStores(arguments: arguments)
         for path in Set(java.paths.map(resolvedPath)) where isChanged(path) { settle(java: path, java.password) }
+        let own: [String] = clients.programBundles(arguments: arguments, directory: directory)
+        for path in Set(own.map(resolvedPath)) where isChanged(path) { settle(bundle: path) }
         guard !certificates.isEmpty else { return [:] }
+        watchPackages()
         if let system, isChanged(system.bundle) { settle(system) }
         let complete = system.flatMap { seen[$0.bundle]?.isComplete == true ? $0.bundle : nil }
         return clients.sources.compactMapValues { sources in
@@ -112,6 +126,22 @@ package final class GuestTrust {
             isComplete = Set(PEM.certificates(in: TrustFile.read(store.bundle))).isSuperset(of: certificates)
         }
         seen[store.bundle] = (TrustFile.Stamp(store.bundle), isComplete)
+    }
+
+    private func settle(bundle path: String) {
+        guard ProgramBundle.matches(path), path != systemStore.map({ resolvedPath($0.bundle) }) else { return }
+        defer { seen[path] = (TrustFile.Stamp(path), true) }
+        guard isOwn(path) else { return }
+        if known.count < 256 { known.insert(path) }
+        attempt { () throws(SystemError) in try ProgramBundle.settle(path, certificates) }
+    }
+
+    /// A package may be installed and used by one command. Without the watch, the next process finds it.
+    private func watchPackages() {
+        guard watch == nil, let watched else { return }
+        watch = try? PackageWatch(on: watched, loop: loop) { [weak self] path in
+            if self?.isChanged(path) == true { self?.settle(bundle: path) }
+        }
     }
 
     private func settle(java path: String, _ password: String?) {

@@ -19,6 +19,9 @@ struct InstalledTrust {
         let path = String(path.utf8.starts(with: "/./".utf8) ? path.dropFirst(2) : path[...])
         if path.utf8.starts(with: anchors.utf8) { return .omit }
         if path == bundle { return .replace(PEM.merged(TrustFile.read(path), removing: certificates, adding: [])) }
+        if ProgramBundle.matches(path) {
+            return ProgramBundle.withoutSection(TrustFile.read(path)).map { .replace($0) } ?? .keep
+        }
         guard path.utf8.reversed().starts(with: "cacerts".utf8.reversed()) else { return .keep }
         return JavaKeyStore([]).added(to: TrustFile.read(path), password: nil).map { .replace($0) } ?? .keep
     }

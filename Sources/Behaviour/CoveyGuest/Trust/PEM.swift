@@ -70,7 +70,7 @@ enum PEM {
         return ranges
     }
 
-    private static func find(_ byte: UInt8, in bytes: ArraySlice<UInt8>) -> Int? {
+    static func find(_ byte: UInt8, in bytes: ArraySlice<UInt8>) -> Int? {
         bytes.withUnsafeBytes { buffer in
             guard let base = buffer.baseAddress, let found = memchr(base, Int32(byte), buffer.count) else { return nil }
             return bytes.startIndex + (UnsafeRawPointer(found) - base)

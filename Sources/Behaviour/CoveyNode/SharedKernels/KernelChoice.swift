@@ -37,10 +37,39 @@ struct KernelChoice {
 
     /// Reserves the kernel to join, if there is one. Returns false to wait. Errors: ``ErrorCode/conflict``.
     func choose(_ seat: inout KernelSeat) async throws -> Bool {
+        guard try await chooseKernel(&seat) else { return false }
+        guard let refusal = secondWriter(in: seat.kernel) else { return true }
+        await seat.kernel?.release()
+        throw refusal
+    }
+
+    /// Why it cannot start there: a VM in another kernel writes to the same host files.
+    private func secondWriter(in kernel: SharedKernel?) -> CoveyError? {
+        for other in neighbours.others {
+            guard let path = own.contested(with: other), fileExists(node.layout.handle(other.id)),
+                kernel == nil || kernels.kernel(of: other.id) !== kernel
+            else { continue }
+            let optOut: String =
+                own.machine.spec.shares.contains(where: \.bind)
+                ? "add the label \(SharedFolder.noLockLabel)=true" : "share it with :nolock"
+            let otherwise: String =
+                own.mayShareKernel(with: other)
+                ? "bring them into one VM, and try again: \(restart(members(beside: other.id)))"
+                : "stop that VM, or mount the directory read-only"
+            return own.refusal(
+                "\(own.title(of: other)) also writes to \(path), and file locks would not span the two VMs",
+                "if they never write to the same file, \(optOut); otherwise \(otherwise)")
+        }
+        return nil
+    }
+
+    private func chooseKernel(_ seat: inout KernelSeat) async throws -> Bool {
         guard let peers = try await runningPeers() else { return false }
         var required = peers.filter { $0.shared != nil }
         guard try await checkTargets(among: required) else { return false }
-        if !isCopyGuest, Set(required.map(\.place)).count > 1 || required.contains(where: { $0.place == nil }) {
+        if !isCopyGuest, own.machine.spec.mayReadCopies,
+            Set(required.map(\.place)).count > 1 || required.contains(where: { $0.place == nil })
+        {
             takeCopies(from: &required, &seat)
         }
         if let first = required.first {

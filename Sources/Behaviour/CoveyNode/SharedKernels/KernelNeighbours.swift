@@ -30,7 +30,8 @@ struct KernelNeighbours: Sendable {
 
     /// Those whose start must not overlap with its own.
     var rivals: Set<MachineID> {
-        Set((group + leaders + followers + others.filter(own.sharesVolume)).map(\.id))
+        let touching: [KernelTies] = others.filter { own.sharesVolume(with: $0) || own.contested(with: $0) != nil }
+        return Set((group + leaders + followers + touching).map(\.id))
     }
 }
 

@@ -164,8 +164,7 @@ final class KernelSeating: Sendable {
                 fileExists(node.layout.handle(other.id))
                     || starting.withLock({ $0.contains(other.id) }) && !own.mayShareKernel(with: other)
             else { continue }
-            let name = other.machine.metadata.tenant == own.machine.metadata.tenant ? "vm \(other.name)" : "another VM"
-            return "\(name) \(action) \(path) from a kernel of its own: \(loss)"
+            return "\(own.title(of: other)) \(action) \(path) from a kernel of its own: \(loss)"
         }
         return nil
     }
@@ -176,17 +175,6 @@ extension VirtualMachine {
 }
 
 extension KernelTies {
-    /// A host path for which the two need common locks, what the other does with it, and what they lose in two kernels.
-    fileprivate func lockedPath(with other: KernelTies) -> (path: String, action: String, loss: String)? {
-        if let path = commonWrites(with: other) {
-            return (path, "also writes to", "locks do not span them, so a database there can lose data")
-        }
-        guard mayShareKernel(with: other) else { return nil }
-        let loss = "locks and Unix sockets do not span them"
-        return pathRead(from: other).map { ($0, "writes to", loss) }
-            ?? other.pathRead(from: self).map { ($0, "reads", loss) }
-    }
-
     /// Whether it may be another attempt at the same container.
     fileprivate func resembles(_ other: KernelTies) -> Bool {
         func named(_ ties: KernelTies) -> Set<String> {

@@ -18,6 +18,8 @@ struct KernelTies: Sendable {
     var paths: [String: Bool] = [:]
     /// Those of the paths that are single files.
     private(set) var files: Set<String> = []
+    /// Those of the paths in which it needs locks in common with other writers.
+    private(set) var lockedPaths: Set<String> = []
     var targets: Set<MachineID>
 
     var id: MachineID { machine.metadata.id }
@@ -35,6 +37,7 @@ struct KernelTies: Sendable {
             let path = source?.path ?? share.hostPath
             paths[path] = paths[path] == true || !share.readOnly
             if source?.isFile == true { files.insert(path) }
+            if machine.needsLocks(in: share) { lockedPaths.insert(path) }
         }
     }
 

@@ -181,6 +181,9 @@ struct ContainerRequest {
             "AddsHostname": addsHostname ? true : nil, "EndpointOptions": endpointOptions.unlessEmpty,
         ])
         vm.annotations = [Container.annotation: try saved.encoded()]
+        if vm.removeWhenStopped, try !body.flag("AttachStdout") {
+            vm.annotations?[MachineSpec.detachedAnnotation] = "true"
+        }
     }
 }
 

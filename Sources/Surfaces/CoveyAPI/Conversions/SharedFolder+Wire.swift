@@ -13,6 +13,7 @@ extension Covey_V1_SharedFolder {
         groups = model.groups
         bind = model.bind
         subpath = model.subpath ?? ""
+        noLock = model.noLock
     }
 }
 
@@ -24,5 +25,6 @@ extension SharedFolder {
             uid: message.uid, gid: message.gid, groups: message.groups)
         bind = message.bind
         subpath = message.subpath.isEmpty ? nil : message.subpath
+        noLock = message.noLock
     }
 }

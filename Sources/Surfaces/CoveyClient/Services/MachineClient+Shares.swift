@@ -1,15 +1,15 @@
 package import CoveyModel
 
 extension MachineClient {
-    /// What to tell a user before a VM starts that will write to a host path from another kernel than a running VM.
+    /// What to tell a user before a job starts that will write to a host path from another kernel than a running VM.
     ///
     /// It compares the paths as they were written. The node knows more, and sets ``Condition/separateLocks``.
     package func lockWarnings(for machine: VirtualMachine) async throws -> [String] {
         func written(_ vm: VirtualMachine) -> [[Substring]] {
-            vm.spec.shares.filter { !$0.readOnly && !$0.isHostSetting }.map { $0.hostPath.split(separator: "/") }
+            vm.spec.shares.filter(vm.needsLocks).map { $0.hostPath.split(separator: "/") }
         }
         let own = written(machine)
-        guard !own.isEmpty else { return [] }
+        guard !own.isEmpty, machine.spec.isJob else { return [] }
         let writers = try await list().filter { other in
             other.isUp && other.metadata.id != machine.metadata.id && other.status.node == machine.status.node
                 && written(other).contains { path in own.contains { $0.starts(with: path) || path.starts(with: $0) } }
@@ -28,7 +28,7 @@ extension MachineClient {
     /// ``Condition/volumeCopies``.
     package func copyWarnings(for machine: VirtualMachine) async throws -> [String] {
         let mounts = machine.spec.declaredVolumes
-        guard mounts.count > 1, mounts.contains(where: \.readOnly) else { return [] }
+        guard machine.spec.mayReadCopies, mounts.count > 1, mounts.contains(where: \.readOnly) else { return [] }
         let running = try await list().filter { $0.isUp && machine.spec.mayShareKernel(with: $0.spec) }
         func kernels(using mount: VolumeMount) -> [String] {
             running.filter { other in

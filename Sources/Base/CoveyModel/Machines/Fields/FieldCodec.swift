@@ -79,7 +79,8 @@ enum Codecs {
     static let volume = FieldCodec<VolumeMount>.text(
         { $0.contains(":" as Character) ? VolumeMount($0) : nil }, { mount($0.volume, $0.path, $0.readOnly) })
     static let share = FieldCodec<SharedFolder>.text(
-        { $0.hasPrefix("/") ? SharedFolder($0) : nil }, { mount($0.hostPath, $0.path, $0.readOnly) })
+        { $0.hasPrefix("/") ? SharedFolder($0) : nil },
+        { mount($0.hostPath, $0.path, $0.readOnly) + ($0.noLock ? ":nolock" : "") })
     static let signal = FieldCodec<String>.text { LinuxSignal.number($0) == nil ? nil : $0 }
         .matching { LinuxSignal.number($0) == LinuxSignal.number($1) }
 

@@ -28,7 +28,7 @@ extension MachineField {
 
     package static let shares = MachineField(
         "shares", flag: "share", Codecs.share.list, example: "/usr/share:/mnt/share:ro",
-        about: "Share a host directory or file: HOSTPATH:PATH[:ro].",
+        about: "Share a host directory or file: HOSTPATH:PATH[:ro or :nolock].",
         read: { $0.spec.shares }, create: { $0.shares = $1 })
 
     package static let scratch = MachineField(

@@ -20,6 +20,11 @@ package struct SharedFolder: Hashable, Codable, Sendable {
     /// The part of it that is mounted, with a leading slash; nil for all. The guest looks it up, so that a symbolic link
     /// which a container has made cannot lead the host to another directory.
     package var subpath: String?
+    /// Whether its user has said that it needs no locks in common with other VMs that write to it.
+    @FalseWhenAbsent package var noLock: Bool = false
+
+    /// With the value `true`, this label of a VM means ``noLock`` for all its shares.
+    package static let noLockLabel: String = "covey.nolock"
 
     /// Makes a folder; the rights are nobody's until the daemon sets them.
     package init(
@@ -55,18 +60,26 @@ package struct SharedFolder: Hashable, Codable, Sendable {
     /// How many further groups its user can have.
     package static let mostGroups = ServedFolder.mostGroups
 
-    /// Reads `HOST:PATH` or `HOST:PATH:ro`; HOST may hold colons. Nil for anything else.
+    /// Reads `HOST:PATH`, optionally with `:ro`, `:rw` or `:nolock`; HOST may hold colons. Nil for anything else.
     package init?(_ text: String) {
         var parts = text.split(separator: ":", omittingEmptySubsequences: false).map { String($0) }
-        var readOnly = false
-        if parts.count > 2, let last = parts.last, last == "ro" || last == "rw" {
-            readOnly = last == "ro"
+        var option: String = "rw"
+        if parts.count > 2, let last = parts.last, ["ro", "rw", "nolock"].contains(last) {
+            option = last
             parts.removeLast()
         }
         guard parts.count >= 2, let path = parts.popLast(), !path.isEmpty else { return nil }
         let host = parts.joined(separator: ":")
         guard !host.isEmpty else { return nil }
-        self.init(hostPath: host, path: path, readOnly: readOnly)
+        self.init(hostPath: host, path: path, readOnly: option == "ro")
+        noLock = option == "nolock"
+    }
+}
+
+extension VirtualMachine {
+    /// Whether it writes to one of its shares, and counts on locks there that span all writers.
+    package func needsLocks(in share: SharedFolder) -> Bool {
+        !share.readOnly && !share.noLock && !share.isHostSetting && metadata.labels[SharedFolder.noLockLabel] != "true"
     }
 }
 

@@ -67,6 +67,7 @@ extension MachineResolution {
                 readOnly: folder.readOnly, uid: rights.uid, gid: rights.gid, groups: rights.groups)
             shared.bind = folder.bind
             shared.subpath = folder.subpath
+            shared.noLock = folder.noLock
             return shared
         }
     }

@@ -18,7 +18,7 @@ struct SharePlace {
         if !wanted.path.hasPrefix("/"), wanted.hostPath.split(separator: ":").dropFirst().last?.first == "/" {
             let mode = wanted.path.split(separator: ",").contains("ro") ? ":ro" : ""
             throw CoveyError(
-                .invalid, "a share takes the option ro or rw, not \(wanted.path)",
+                .invalid, "a share takes the option ro, rw or nolock, not \(wanted.path)",
                 remedy: "write --share \(wanted.hostPath)\(mode)")
         }
         var folder = wanted
