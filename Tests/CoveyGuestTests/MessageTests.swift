@@ -198,7 +198,7 @@ import Testing
         #expect(try GuestEvent.decode([1, 1, 99]) == nil)
     }
 
-    @Test("a message longer than a frame comes whole, and one longer than 1 MiB is refused")
+    @Test("a message longer than a frame comes whole, and one longer than 4 MiB is refused")
     func long() throws {
         var host = HostSideSession(session: 5)
         let program = Program(arguments: ["sh", "-c", String(repeating: "x", count: 200_000)])
@@ -210,7 +210,7 @@ import Testing
             return
         }
         #expect(side.next() == .request(number: 1, request))
-        let huge = Program(arguments: [String(repeating: "x", count: 1 << 20)])
+        let huge = Program(arguments: [String(repeating: "x", count: 4 << 20)])
         #expect(throws: CoveyError.self) {
             _ = try host.request(.start(GuestExecRequest(id: "a", program: huge), attach: nil))
         }

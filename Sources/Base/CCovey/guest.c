@@ -22,6 +22,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "covey_confine.h"
 #include "covey_intercept.h"
 
 #define STACK_BYTES 65536
@@ -75,6 +76,18 @@ static int enter_namespaces(const struct covey_program *program) {
     return mount("cgroup2", "/sys/fs/cgroup", "cgroup2", flags, NULL);
 }
 
+static int cover_kernel_files(const struct covey_program *program, int devices) {
+    if (!program->creates_namespace && unshare(CLONE_NEWNS) != 0) return -1;
+    return covey_cover_kernel_files(devices, program->masked_paths, program->read_only_paths);
+}
+
+// Root keeps its capabilities until the exec. So no confined process can trace it while it is in the agent's memory.
+static int limit_privileges(const struct covey_program *program) {
+    if (program->filters_calls && covey_filter_calls(program->capabilities) != 0) return -1;
+    if (program->limits_capabilities && covey_bound_capabilities(program->capabilities) != 0) return -1;
+    return program->no_new_privileges ? prctl(PR_SET_NO_NEW_PRIVS, 1ul, 0ul, 0ul, 0ul) : 0;
+}
+
 // Runs in the caller's memory until the exec: raw system calls where glibc would signal other threads.
 static int child(void *argument) {
     struct covey_program *program = argument;
@@ -83,7 +96,15 @@ static int child(void *argument) {
     setsid();
     umask(022);
     lower_descriptor_limit(65536);
+    int devices = -1;
+    if (program->devices != NULL) {
+        devices = (int)syscall(SYS_open_tree, AT_FDCWD, program->devices, OPEN_TREE_CLONE | AT_RECURSIVE);
+        if (devices < 0) fail(program, errno);
+    }
     if (enter_namespaces(program) != 0) fail(program, errno);
+    program->failed_stage = COVEY_PROGRAM_CONFINEMENT;
+    if (devices >= 0 && cover_kernel_files(program, devices) != 0) fail(program, errno);
+    program->failed_stage = COVEY_PROGRAM_START;
     // On a kernel without seccomp, the program only misses the host's changes.
     if (program->watch_channel >= 0) covey_intercept_watches(program->watch_channel);
     if (program->resets_oom_score) {
@@ -110,6 +131,8 @@ static int child(void *argument) {
         struct rlimit limit = {.rlim_cur = program->limits[index].soft, .rlim_max = program->limits[index].hard};
         if (setrlimit(program->limits[index].resource, &limit) != 0) fail(program, errno);
     }
+    program->failed_stage = COVEY_PROGRAM_CONFINEMENT;
+    if (limit_privileges(program) != 0) fail(program, errno);
     // First as root, as container runtimes do: the user need not be able to reach the image's working directory.
     int entered = chdir(program->folder) == 0;
     program->failed_stage = COVEY_PROGRAM_USER;
@@ -365,9 +388,20 @@ int64_t covey_since_boot(void) {
     return (int64_t)time.tv_sec * 1000000000 + time.tv_nsec;
 }
 
+// The kernel runs its module loader with all capabilities, so that must not read the files of a confined container.
+static void load_module_apart(char **arguments) {
+    char *environment[] = {NULL};
+    arguments[0] = "modprobe";
+    if (chroot(COVEY_LOADER_ROOT) == 0 && chdir("/") == 0) execve("/run/covey/tools/bin/modprobe", arguments, environment);
+    _exit(1);
+}
+
 // The Swift runtime looks for its folder through /proc/self/exe before any of our code runs, and aborts where /proc is
 // not mounted, as in an initramfs. Its crash reporter could not run there either.
 __attribute__((constructor(101))) static void spare_runtime_paths(int count, char **arguments) {
+    if (count > 1 && strcmp(arguments[0], COVEY_LOADER_HELPER) == 0 && strcmp(arguments[1], "-q") == 0) {
+        load_module_apart(arguments);
+    }
     if (getpid() != 1 || count < 1) return;
     // The init of a PID namespace needs no Swift runtime, which could not find its arguments after setenv anyway.
     if (count == 2 && strcmp(arguments[1], "--namespace-init") == 0) covey_namespace_init();

@@ -56,7 +56,9 @@ package struct GuestConfiguration: Hashable, Sendable {
     package var memory: ByteCount?
     /// Whether the command gets a PID namespace even as root, so that it does not see the VMs that join its kernel.
     package var hidesOtherProcesses = false
-    /// The workload's part of a VM that has room for others; nil if all of it is the workload's.
+    /// Whether the ``Confinement`` applies in full from the start, and not only while another container is in the kernel.
+    package var startsConfined: Bool = false
+    /// The limits of a workload that gets a cgroup apart from its agent; nil if it gets none.
     package var limits: GuestMember?
     /// Only for agents with ``GuestAbilities/secrets``.
     package var secrets = GuestSecrets()

@@ -67,6 +67,13 @@ package struct GuestExecRequest: Hashable, Sendable {
     }
 }
 
+extension Program {
+    /// Whether only an agent with ``GuestAbilities/confinement`` can read its arguments.
+    package var hasLongArguments: Bool {
+        arguments.count > 8192 || arguments.reduce(0) { $0 + $1.utf8.count } > 512 << 10
+    }
+}
+
 /// How a program in a guest ended.
 package enum GuestExit: Hashable, Sendable {
     /// By itself, with a code.

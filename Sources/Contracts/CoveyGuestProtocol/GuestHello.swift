@@ -67,6 +67,8 @@ package struct GuestAbilities: OptionSet, Hashable, Sendable {
     package static let room = GuestAbilities(rawValue: 1 << 52)
     /// Adds certificates without replacing any trust of the image, so that a VM without secrets can be given some.
     package static let trust = GuestAbilities(rawValue: 1 << 55)
+    /// Enforces a ``Confinement``, follows ``GuestMount/skipsImage``, and takes a program with long arguments.
+    package static let confinement: GuestAbilities = GuestAbilities(rawValue: 1 << 56)
 }
 
 /// When the stages of a guest's boot were reached, on the guest's clock since its kernel started.

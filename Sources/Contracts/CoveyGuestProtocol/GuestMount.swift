@@ -31,6 +31,8 @@ package struct GuestMount: Hashable, Sendable {
     package var subpath = ""
     /// Whether a volume gets the image's files whenever it is empty, and not only at its first use.
     package var seedsWhenEmpty = false
+    /// Whether a new or empty volume stays without the image's files and owner.
+    package var skipsImage: Bool = false
     /// Whether the disk of a read-only mount accepts writes, so that it can be seeded or its journal replayed.
     package var isDiskWritable = false
     /// The options of a tmpfs, for ``Content/memory``.
@@ -55,6 +57,7 @@ extension GuestMount {
         if seedsWhenEmpty { out.put(6, flag: true) }
         if isDiskWritable { out.put(7, flag: true) }
         for option in options { out.put(8, option) }
+        out.put(9, flag: skipsImage)
     }
 
     init(_ fields: FieldReader) throws(FrameFault) {
@@ -65,6 +68,7 @@ extension GuestMount {
         seedsWhenEmpty = try fields.flag(6)
         isDiskWritable = try fields.flag(7)
         options = fields.texts(8)
+        skipsImage = try fields.flag(9)
     }
 }
 

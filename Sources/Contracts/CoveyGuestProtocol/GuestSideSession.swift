@@ -22,7 +22,7 @@ package struct GuestSideSession {
     }
 
     private var reader = GuestFrameReader()
-    private var requests = MessageAssembler()
+    private var requests = MessageAssembler(limit: MessageAssembler.longestRequest)
     private var session: UInt64?
 
     /// A side that waits for a session.
@@ -42,7 +42,7 @@ package struct GuestSideSession {
         while let found = reader.next() {
             switch found {
             case .opened(let frame):
-                requests = MessageAssembler()
+                requests = MessageAssembler(limit: MessageAssembler.longestRequest)
                 session = nil
                 guard let open = try? HostOpen.decode(frame.payload) else {
                     reader.closeSession()

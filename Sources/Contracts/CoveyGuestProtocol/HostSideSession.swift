@@ -142,13 +142,13 @@ package struct HostSideSession {
         return lastChannel
     }
 
-    /// A request with its number. Errors: longer than 1 MiB.
+    /// A request with its number. Errors: longer than 4 MiB.
     package mutating func request(_ request: GuestRequest) throws(CoveyError) -> (number: UInt64, bytes: [UInt8]) {
         let number = lastRequest + 1
         let message = request.encoded(number: number)
-        guard message.count <= MessageAssembler.longestMessage else {
+        guard message.count <= MessageAssembler.longestRequest else {
             throw CoveyError(
-                .invalid, "the command's arguments and environment exceed 1 MiB",
+                .invalid, "the command's arguments and environment exceed 4 MiB",
                 remedy: "pass large data through standard input")
         }
         lastRequest = number

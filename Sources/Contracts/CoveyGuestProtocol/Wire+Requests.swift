@@ -191,6 +191,7 @@ extension GuestConfiguration {
         out.put(62, signed: memory?.bytes)
         if hidesOtherProcesses { out.put(63, flag: true) }
         if let limits { out.put(64) { limits.encode(&$0) } }
+        out.put(66, flag: startsConfined)
         if !secrets.isEmpty { out.put(65) { secrets.encode(&$0) } }
         switch readiness {
         case nil: break
@@ -230,6 +231,7 @@ extension GuestConfiguration {
         if let inner = try fields.message(61) { runtime = try RuntimeOptions(inner) }
         if let bytes = try fields.signed(62) { memory = ByteCount(bytes) }
         hidesOtherProcesses = try fields.flag(63)
+        startsConfined = try fields.flag(66)
         if let inner = try fields.message(64) { limits = try GuestMember(inner) }
         if let inner = try fields.message(65) { secrets = try GuestSecrets(inner) }
         switch try fields.number(13) {

@@ -24,6 +24,7 @@ extension RuntimeOptions {
         out.put(9, flag: readOnlyRoot)
         out.put(10, dockerSocket)
         for group in groups { out.put(11, group) }
+        if let confinement { out.put(13) { confinement.encode(&$0) } }
         guard let resolver else { return }
         out.put(12) { out in
             for server in resolver.servers { out.put(1, server) }
@@ -52,6 +53,7 @@ extension RuntimeOptions {
         readOnlyRoot = try fields.flag(9)
         dockerSocket = fields.text(10)
         groups = fields.texts(11)
+        if let inner = try fields.message(13) { confinement = try Confinement(inner) }
         guard let inner = try fields.message(12) else { return }
         var options = ResolverOptions()
         for server in inner.list(1) { options.servers.append(try IPAddress(octets: server)) }
@@ -59,5 +61,38 @@ extension RuntimeOptions {
         options.options = inner.texts(3)
         options.onLoopback = try inner.flag(4)
         resolver = options
+    }
+}
+
+extension Confinement {
+    fileprivate func encode(_ out: inout FieldWriter) {
+        out.put(1, flag: appliesAlone)
+        out.put(2, flag: privileged)
+        for text in addedCapabilities { out.put(3, text) }
+        for text in droppedCapabilities { out.put(4, text) }
+        out.put(5, flag: noNewPrivileges)
+        out.put(6, flag: allowsAllSystemCalls)
+        for text in devices { out.put(7, text) }
+        for text in deviceRules { out.put(8, text) }
+        out.put(9, flag: replacesPaths)
+        for text in maskedPaths { out.put(10, text) }
+        for text in readOnlyPaths { out.put(11, text) }
+        out.put(12, signed: pidsLimit)
+    }
+
+    fileprivate init(_ fields: FieldReader) throws(FrameFault) {
+        self.init()
+        appliesAlone = try fields.flag(1)
+        privileged = try fields.flag(2)
+        addedCapabilities = fields.texts(3)
+        droppedCapabilities = fields.texts(4)
+        noNewPrivileges = try fields.flag(5)
+        allowsAllSystemCalls = try fields.flag(6)
+        devices = fields.texts(7)
+        deviceRules = fields.texts(8)
+        replacesPaths = try fields.flag(9)
+        maskedPaths = fields.texts(10)
+        readOnlyPaths = fields.texts(11)
+        pidsLimit = try fields.signed(12)
     }
 }

@@ -14,12 +14,18 @@ extension FieldWriter {
 
     mutating func put(_ tag: UInt8, _ program: Program) {
         put(tag) {
-            for argument in program.arguments { $0.put(1, argument) }
+            if program.hasLongArguments {
+                // A message has a limited number of fields.
+                $0.put(8, program.arguments.joined(separator: "\0") as String)
+            } else {
+                for argument in program.arguments { $0.put(1, argument) }
+            }
             $0.put(2, program.environment)
             $0.put(3, program.workingDirectory)
             $0.put(4, program.user)
             $0.put(5, flag: program.terminal)
             $0.put(6, flag: program.standardInput)
+            $0.put(7, flag: program.privileged)
         }
     }
 
@@ -98,9 +104,16 @@ extension FieldReader {
 
     func program(_ tag: UInt8) throws(FrameFault) -> Program? {
         guard let fields = try message(tag) else { return nil }
-        return Program(
+        var program: Program = Program(
             arguments: fields.texts(1), environment: try fields.pairs(2), workingDirectory: fields.text(3),
             user: fields.text(4), terminal: try fields.flag(5), standardInput: try fields.flag(6))
+        program.privileged = try fields.flag(7)
+        if let joined = fields.bytes(8) {
+            program.arguments = joined.split(separator: 0, omittingEmptySubsequences: false).map {
+                String(decoding: $0, as: UTF8.self)
+            }
+        }
+        return program
     }
 
     func image(_ tag: UInt8) throws(FrameFault) -> ImageConfiguration {

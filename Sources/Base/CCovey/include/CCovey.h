@@ -4,6 +4,7 @@
 
 #include "covey_checksum.h"
 #include "covey_clock.h"
+#include "covey_confine.h"
 #include "covey_descriptors.h"
 #include "covey_disks.h"
 #include "covey_kvm.h"

@@ -31,6 +31,15 @@ struct covey_program {
     int cgroup;            // the open cgroup.procs of the cgroup that it enters, or -1
     int sees_own_cgroup;   // whether the namespaces that it creates or joins include a cgroup namespace
     int watch_channel;     // where covey_intercept_watches sends its listener, or -1
+    int limits_capabilities; // whether it has only these
+    uint64_t capabilities;
+    int filters_calls;       // whether it gets covey_filter_calls
+    int no_new_privileges;
+    // If the first is not NULL: the directory that becomes its /dev, and the lists of covey_cover_kernel_files. They apply
+    // to the mount namespace that it creates, or else to a copy of the one that it joins.
+    const char *devices;
+    char *const *masked_paths;
+    char *const *read_only_paths;
     int failed_stage; // out: one of the numbers below
     int error;        // out: its errno, 0 where the program runs
 };
@@ -42,7 +51,8 @@ enum {
     COVEY_PROGRAM_USER = 3,
     COVEY_PROGRAM_FOLDER = 4,
     COVEY_PROGRAM_EXEC = 5,
-    COVEY_PROGRAM_LIMITS = 6
+    COVEY_PROGRAM_LIMITS = 6,
+    COVEY_PROGRAM_CONFINEMENT = 7
 };
 
 // Starts a program in a session of its own, with default signals and no other descriptor. Returns its pid with a

@@ -45,7 +45,8 @@ extension VirtualMachine {
             return true
         }
         guard let end = status.lastEnd else { return false }
-        if end == .rebooted || end == .hostDown { return true }
+        if end == .rebooted { return true }
+        if end == .hostDown { return !spec.staysDownByPolicy(status) }
         return spec.restart.restarts(after: end, exitCode: status.exitCode, restarts: status.restarts)
     }
 }

@@ -82,6 +82,8 @@ package struct Program: Hashable, Codable, Sendable {
     package var terminal: Bool
     /// Whether its standard input stays open for a client.
     package var standardInput: Bool
+    /// Whether it has all capabilities, whatever its VM's ``Confinement`` says.
+    @FalseWhenAbsent package var privileged: Bool = false
 
     /// Makes a program.
     package init(

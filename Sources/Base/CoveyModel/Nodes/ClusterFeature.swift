@@ -47,6 +47,8 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case protectedVolumes = "protected-volumes"
     /// Host directories in backups, daily and weekly retention, the lineage of series, and drills.
     case completeBackups = "complete-backups"
+    /// A container's capabilities, devices and other limits within its VM, and volumes that are not seeded.
+    case confinement
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

@@ -40,6 +40,8 @@ extension Covey_V1_RuntimeOptions {
             }
         }
         reachesHost = model.reachesHost
+        unseededPaths = model.unseededPaths
+        if let options = model.confinement { confinement = Covey_V1_Confinement(options) }
         if let options = model.resolver { resolver = Covey_V1_ResolverOptions(options) }
         if let sharing = model.kernelSharing { kernelSharing = Covey_V1_KernelSharing(sharing) }
         if let path = model.dockerSocket { dockerSocket = path }
@@ -71,6 +73,8 @@ extension RuntimeOptions {
             VolumeView(mount: $0.mount, subpath: $0.subpath, path: $0.path, readOnly: $0.readOnly)
         }
         reachesHost = message.reachesHost
+        unseededPaths = message.unseededPaths
+        if message.hasConfinement { confinement = Confinement(message.confinement) }
         if message.hasResolver { resolver = try ResolverOptions(message.resolver) }
         if message.hasKernelSharing { kernelSharing = try KernelSharing(message.kernelSharing) }
         if message.hasDockerSocket { dockerSocket = message.dockerSocket }
@@ -97,10 +101,47 @@ extension ResolverOptions {
     }
 }
 
+extension Covey_V1_Confinement {
+    fileprivate init(_ model: Confinement) {
+        self.init()
+        appliesAlone = model.appliesAlone
+        privileged = model.privileged
+        addedCapabilities = model.addedCapabilities
+        droppedCapabilities = model.droppedCapabilities
+        noNewPrivileges = model.noNewPrivileges
+        allowsAllSystemCalls = model.allowsAllSystemCalls
+        devices = model.devices
+        deviceRules = model.deviceRules
+        replacesPaths = model.replacesPaths
+        maskedPaths = model.maskedPaths
+        readOnlyPaths = model.readOnlyPaths
+        if let limit = model.pidsLimit { pidsLimit = limit }
+    }
+}
+
+extension Confinement {
+    fileprivate init(_ message: Covey_V1_Confinement) {
+        self.init()
+        appliesAlone = message.appliesAlone
+        privileged = message.privileged
+        addedCapabilities = message.addedCapabilities
+        droppedCapabilities = message.droppedCapabilities
+        noNewPrivileges = message.noNewPrivileges
+        allowsAllSystemCalls = message.allowsAllSystemCalls
+        devices = message.devices
+        deviceRules = message.deviceRules
+        replacesPaths = message.replacesPaths
+        maskedPaths = message.maskedPaths
+        readOnlyPaths = message.readOnlyPaths
+        if message.hasPidsLimit { pidsLimit = message.pidsLimit }
+    }
+}
+
 extension Covey_V1_KernelSharing {
     fileprivate init(_ model: KernelSharing) {
         self.init()
         owner = model.owner
+        isTransient = model.isTransient
         if let id = model.network { network = id.description }
         if let id = model.ipc { ipc = id.description }
         if let id = model.pid { pid = id.description }
@@ -111,6 +152,7 @@ extension KernelSharing {
     fileprivate init(_ message: Covey_V1_KernelSharing) throws(CoveyError) {
         self.init()
         owner = message.owner
+        isTransient = message.isTransient
         if message.hasNetwork { network = try MachineID(wire: message.network, "kernel_sharing.network") }
         if message.hasIpc { ipc = try MachineID(wire: message.ipc, "kernel_sharing.ipc") }
         if message.hasPid { pid = try MachineID(wire: message.pid, "kernel_sharing.pid") }

@@ -46,6 +46,7 @@ extension Covey_V1_Program {
         if let user = model.user { self.user = user }
         terminal = model.terminal
         standardInput = model.standardInput
+        privileged = model.privileged
     }
 }
 
@@ -57,6 +58,7 @@ extension Program {
             workingDirectory: message.hasWorkingDirectory ? message.workingDirectory : nil,
             user: message.hasUser ? message.user : nil, terminal: message.terminal,
             standardInput: message.standardInput)
+        privileged = message.privileged
     }
 }
 

@@ -11,6 +11,8 @@ package struct KernelSharing: Hashable, Codable, Sendable {
     package var pid: MachineID?
     /// The copy of a stack that it belongs to, which the daemon sets. It shares a kernel only within that.
     package var scope: String?
+    /// Whether it is a job that nothing is expected to join. Without mounts, it then shares its boot template's memory.
+    @FalseWhenAbsent package var isTransient: Bool = false
 
     /// With namespaces of its own.
     package init() {}

@@ -40,6 +40,10 @@ package struct RuntimeOptions: Hashable, Codable, Sendable {
     @EmptyWhenAbsent package var headers: [HeaderRule] = []
     /// For volumes that are mounted in part, or at several paths.
     @EmptyWhenAbsent package var volumeViews: [VolumeView] = []
+    /// Nil confines it with the defaults while it shares a kernel, and otherwise not at all.
+    package var confinement: Confinement?
+    /// The mount points at which an empty volume does not get the image's files.
+    @EmptyWhenAbsent package var unseededPaths: [String] = []
 
     /// The defaults.
     package init() {}
