@@ -101,6 +101,7 @@ let base: [Target] = [
     module("CoveyValues", []),
     module("CoveyModel", ["CoveyValues"]),
     module("CoveySystem", ["CCovey", "CoveyValues"]),
+    module("CoveyText", ["CoveySystem", "CoveyValues", "CCovey", yams]),
     // Packs and unpacks trees, in the guest as on the host, without a library.
     module("CoveyArchive", ["CoveySystem", "CoveyModel", "CCovey"]),
 ]
@@ -180,9 +181,9 @@ let surfaces: [Target] = [
     module(
         "CoveyAPI", ["CoveyModel", "CDescriptors", grpcCore, grpcProtobuf, protobuf],
         exclude: ["Generated/covey.binpb", "Generated/documented.binpb"]),
-    module("CoveyConfiguration", ["CoveyModel", "CoveySystem", configuration, yams]),
+    module("CoveyConfiguration", ["CoveyModel", "CoveySystem", "CoveyText", configuration, yams]),
     // What a stack's file says and what becomes of it; no I/O.
-    module("CoveyStacks", ["CoveyModel", yams]),
+    module("CoveyStacks", ["CoveyModel", "CoveyText", yams]),
     module(
         "CoveyClient",
         [
@@ -229,7 +230,8 @@ let frontEnds: [Target] = [
         "CoveyCLI",
         [
             "CoveyClient", "CoveyAPI", "CoveyArchive", "CoveyConfiguration", "CoveyModel", "CoveyStacks", "CoveySystem",
-            "CoveyBuild", "CoveyDocker", "CoveyHTTP", "CoveyMCP", "CoveyPKI", argumentParser, crypto, subprocess,
+            "CoveyBuild", "CoveyDocker", "CoveyHTTP", "CoveyMCP", "CoveyPKI", "CoveyText", argumentParser, crypto,
+            subprocess,
         ]),
 ]
 
@@ -252,11 +254,10 @@ let assembly: [Target] = [
             "CoveyCluster", "CoveyGateway", "CoveyServer", "CoveyNode", "CoveyRepositories", "CoveySQLiteStore",
             "CoveyEtcdStore", "CoveyVMM", "CoveyQEMU",
             "CoveyCloudHypervisor", "CoveyStorage", "CoveyArtifacts", "CoveyRootDisks", "CoveyRegistry",
-            "CoveyCatalogs",
-            "CoveyGuestChannel",
+            "CoveyCatalogs", "CoveyGuestChannel",
             "CoveyGuestProtocol", "CoveyGuardClient", "CoveyDoctor", "CoveyHostNetwork", "CoveyDNS", "CoveyNetwork",
             "CoveyShares", "CoveyRestic", "CoveyControl", "CoveyPKI", "CoveyOIDC", "CoveyOTLP", "CoveyTelemetry",
-            "CoveyAPI", "CoveyFirecracker", "CoveyHTTP", "CoveyProxy", "CoveyWebhook",
+            "CoveyAPI", "CoveyFirecracker", "CoveyHTTP", "CoveyProxy", "CoveyWebhook", "CoveyText",
             "CoveyModel", "CoveySystem", "CCovey", crypto, logging, serviceLifecycle, unixSignals,
         ]),
 ]
@@ -398,8 +399,7 @@ let suites: [Target] = [
         "CoveyCLITests",
         [
             "CoveyBuild", "CoveyCLI", "CoveyClient", "CoveyAPI", "CoveyServer", "CoveyStore", "CoveyConfiguration",
-            "CoveyModel",
-            "CoveySystem", argumentParser, logging, yams,
+            "CoveyModel", "CoveySystem", "CoveyText", argumentParser, logging, yams,
         ]),
     // Real machines, root and the three programs: what a user does, end to end.
     tests(

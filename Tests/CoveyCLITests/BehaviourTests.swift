@@ -265,6 +265,15 @@ import Yams
         #expect(try UserConfiguration(text: "workspace:\n  image:\n", path: "u") == UserConfiguration())
     }
 
+    @Test("the pool of networks is a list of IPv4 ranges")
+    func networkPool() throws {
+        let pool = try load("network:\n  pool: [10.200.0.0/16, 192.168.64.0/20]\n").configuration.networkPool
+        #expect(pool.map(\.description) == ["10.200.0.0/16", "192.168.64.0/20"])
+        for bad in ["10.200.0.1/16", "10.0.0.0/25", "fd00::/16"] {
+            #expect(refusal("network:\n  pool: \(bad)\n")?.code == .invalid, "\(bad)")
+        }
+    }
+
     @Test("without a root the folders are the host's")
     func folders() throws {
         let folders = try load("").configuration.folders

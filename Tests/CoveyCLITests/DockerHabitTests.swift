@@ -1,5 +1,6 @@
 import ArgumentParser
 import CoveyModel
+import CoveyText
 import Testing
 
 @testable import CoveyCLI
@@ -128,18 +129,24 @@ import Testing
         let text = "\u{FEFF}A=1\r\n# note\r\n\r\n  B=\"x=y\" #z\r\nHOME\r\nC="
         let wide = text.utf16.flatMap { [UInt8(truncatingIfNeeded: $0), UInt8($0 >> 8)] }
         for bytes in [Array(text.utf8), wide] {
-            let entries = try EnvironmentEntry.parse(bytes, path: "e")
+            let entries = try EnvironmentEntry.parse(TextFile(bytes: bytes, path: "e"), path: "e")
             #expect(entries.map(\.name) == ["A", "B", "HOME", "C"])
             #expect(entries.map(\.value) == ["1", "\"x=y\" #z", nil, ""])
         }
         for line in ["export A=secret", "A = secret", "=secret", "A\u{A0}=secret", "A: secret", "A=secret\0"] {
             let error = try #require(throws: CoveyError.self) {
-                try EnvironmentEntry.parse(Array("\n\(line)".utf8), path: "e")
+                try EnvironmentEntry.parse(TextFile(bytes: Array("\n\(line)".utf8), path: "e"), path: "e")
             }
             #expect(error.message.hasPrefix("e:2: ") && !error.message.contains("secret"))
         }
         let options = try EnvironmentOptions.parse(words("-e SET -e UNSET -e A=1 -e A=2"))
         #expect(try options.variables(inheriting: ["SET": ""]) == ["SET": "", "A": "2"])
+    }
+
+    @Test("e2b env raises the connection limits of both SDKs")
+    func sdkLimits() {
+        let variables = E2BCommand.variables(url: "http://127.0.0.1:1", key: "k")
+        #expect(variables["E2B_MAX_CONNECTIONS"] == "65536" && variables["E2B_ENVD_RPC_CONNECTIONS"] == "65536")
     }
 
     @Test("run notices that a restart policy keeps its VM running")

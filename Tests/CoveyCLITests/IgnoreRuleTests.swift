@@ -6,7 +6,7 @@ import Testing
     @Test(
         "a path is left out only if BuildKit could need nothing of it",
         arguments: [
-            ("node_modules/\r\n", "node_modules", true), ("\u{FEFF}/.git", ".git", true), (" ./a ", "a/b", true),
+            ("node_modules/\r\n", "node_modules", true), ("/.git", ".git", true), (" ./a ", "a/b", true),
             ("*.log", "a/b.log", false),
             ("**/*.log", "a/b.log", true), ("#a", "#a", false), ("a/**", "a", false), (".", "a", false),
             ("*\n!src/main", "src", false),

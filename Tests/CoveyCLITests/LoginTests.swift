@@ -59,6 +59,23 @@ import Testing
         }
     }
 
+    @Test("a default file that may not be opened is skipped, as beside root's Podman, and a named one is reported")
+    func closed() async throws {
+        try await with { folder in
+            let runtime = "\(folder)/containers/auth.json"
+            try makeFolder("\(folder)/containers")
+            // Not even root may open this for reading.
+            try #require(symlink("/proc/sys/vm/drop_caches", runtime) == 0)
+            try writeFileAtomically("\(folder)/config.json", Array(#"{"auths":{"quay.io":{"auth":"YW5uOjE="}}}"#.utf8))
+            let logins = logins(["DOCKER_CONFIG": folder, "XDG_RUNTIME_DIR": folder])
+            #expect(logins.files == [runtime, "\(folder)/config.json"])
+            #expect(try await logins.credentials(for: ImageReference("quay.io/a/b"))?.user == "ann")
+            #expect(self.logins([:]).files == ["/run/containers/\(getuid())/auth.json"])
+            let named = self.logins(["REGISTRY_AUTH_FILE": runtime])
+            await #expect(throws: CoveyError.self) { _ = try await named.credentials(for: ImageReference("debian")) }
+        }
+    }
+
     @Test("a file that cannot be read is said, and not written over")
     func damaged() async throws {
         try await with { folder in

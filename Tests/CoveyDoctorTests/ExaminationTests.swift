@@ -238,6 +238,14 @@ private struct Case: CustomTestStringConvertible, Sendable {
         #expect(told.first?.repair == broken.repair)
     }
 
+    @Test func `the wide routes of a VPN are no conflict`() throws {
+        let host = try PaperHost()
+        let half = "tun0\t00000000\t00000000\t0001\t0\t0\t0\t00000080\t0\t0\t0\n"
+        let company = "tun0\t0000000A\t016433C6\t0003\t0\t0\t0\t000000FF\t0\t0\t0\n"
+        try host.write("/proc/net/route", PaperHost.routes + half + company)
+        #expect(host.findings.filter { $0.state != .pass } == [])
+    }
+
     @Test func `every requirement has a host on which it is broken`() throws {
         let told = Set(try PaperHost().findings.map { $0.check })
         let broken = Set(Case.all.map { $0.check })

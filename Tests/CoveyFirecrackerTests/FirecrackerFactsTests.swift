@@ -28,7 +28,8 @@ struct FirecrackerFactsTests {
         arguments: [
             ("1.12.1", "6.1.0-56-amd64", false, true), ("1.15.1", "6.18.2\n", true, true),
             ("1.15.1", "7.0", true, true),
-            ("1.16.2", "6.18.2", false, true), ("1.17.0", "6.9.1", false, true), ("1.18.0", "7.0", false, false),
+            ("1.16.2", "6.18.2", false, true), ("1.17.0", "6.9.1", false, true), ("1.18.0", "7.0", false, true),
+            ("1.19.0", "7.0", false, false),
         ])
     func restoreFaults(version: String, kernel: String, crashes: Bool, skewsClock: Bool) {
         var facts = good

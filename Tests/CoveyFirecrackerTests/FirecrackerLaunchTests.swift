@@ -257,6 +257,14 @@ struct FirecrackerLaunchTests {
         }
     }
 
+    @Test("FSRM is hidden on request, and its leaf keeps its subleaves")
+    func fsrm() {
+        let modifier: JSONValue = ["register": "edx", "bitmap": "0bxxxxxxxxxxxxxxxxxxxxxxxxxxx0xxxx"]
+        let leaf: JSONValue = ["leaf": "0x7", "subleaf": "0x0", "flags": .integer(1), "modifiers": .array([modifier])]
+        let expected: JSONValue = ["cpuid_modifiers": .array([leaf])]
+        #expect(FirecrackerRequest.hiding(nesting: false, fsrm: true).first?.body == expected)
+    }
+
     @Test("a version before 1.12 that answers is not used, and nothing is left")
     func oldVersion() async throws {
         try await PlayedRun.with { run in

@@ -294,6 +294,11 @@ import Testing
             let facts = await host.network.facts()
             #expect(facts.available && facts.hasIPv6 && facts.problems.isEmpty, "\(facts.problems)")
             #expect(Set(facts.routed.map(\.description)) == ["192.0.2.0/24", "2001:db8::/64"])
+            _ = try await host.output("ip", ["route", "add", "10.0.0.0/8", "via", "192.0.2.77"])
+            _ = try await host.output("ip", ["route", "add", "128.0.0.0/1", "dev", "up0"])
+            let tunnelled = await host.network.facts()
+            #expect(tunnelled.routed == facts.routed)
+            #expect(Set(tunnelled.pool.remoteRoutes.map(\.description)) == ["10.0.0.0/8", "128.0.0.0/1"])
             _ = try await host.output(
                 "nft", ["-f", "-"],
                 input: "table inet filter {\nchain FORWARD { type filter hook forward priority 0; policy drop;\n}\n}\n")

@@ -56,6 +56,8 @@ import Testing
             "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=a=b",
             "\u{FEFF}# keys\r\nexport AWS_ACCESS_KEY_ID=\"id\"\r\n\r\nexport AWS_SECRET_ACCESS_KEY='a=b' \r\n",
             "[default]\naws_access_key_id = id\naws_secret_access_key = a=b\n",
+            "; mine\n[default]\naws_access_key_id = id\naws_secret_access_key = a=b\noutput = json\ns3 =\n  x = 1\n",
+            "AWS_ACCESS_KEY_ID=id  # prod\nAWS_SECRET_ACCESS_KEY='a=b' # it's new\nAWS_SESSION_TOKEN= # none",
         ])
     func keys(text: String) throws {
         let read = try credentials(text, password: "\u{FEFF}pw\r\n")
@@ -70,6 +72,8 @@ import Testing
             "", "AWS_ACCESS_KEY_ID=hunter2", "hunter2",
             "AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b\nLD_PRELOAD=hunter2",
             "AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b\n[other]\nAWS_ACCESS_KEY_ID=hunter2",
+            "[a]\nAWS_ACCESS_KEY_ID=a\n[b]\nAWS_SECRET_ACCESS_KEY=hunter2",
+            "AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=\"hunter2",
         ])
     func badKeys(text: String) {
         let error = #expect(throws: CoveyError.self) { try credentials(text) }

@@ -106,6 +106,28 @@ struct QEMUCommandLineTests {
         #expect(!arguments.contains("tcg"))
     }
 
+    @Test("a guest sees at most 48 address bits, and FSRM only with ERMS")
+    func processor() throws {
+        let odd = HostProcessor(cpuinfo: "flags\t\t: fpu fsrm\naddress sizes\t: 52 bits physical, 57 bits virtual\n")
+        let usual = HostProcessor(cpuinfo: "flags\t\t: erms fsrm\naddress sizes\t: 46 bits physical, 57 bits virtual\n")
+        #expect(!usual.hidesFSRM && usual.addressBitsLimit == nil)
+        var plan = try Self.plan()
+        plan.accelerator = .kvm
+        plan.tuning.addressBits = odd.addressBitsLimit
+        var line = Self.line(plan)
+        line.hidesFSRM = odd.hidesFSRM
+        #expect(line.arguments.contains("host,-vmx,-svm,-fsrm,host-phys-bits-limit=48"))
+    }
+
+    @Test("the limit of tasks has room for the workers of the I/O thread")
+    func workers() throws {
+        var plan = try Self.plan()
+        plan.accelerator = .kvm
+        plan.tuning.ioThread = true
+        #expect(Self.line(plan).arguments.contains("iothread,id=io0,thread-pool-max=16"))
+        #expect(QEMUDriver.limits(plan).tasks == 115)
+    }
+
     @Test("descriptors have numbers of their own, and a comma in a name stays one")
     func details() throws {
         var plan = try Self.plan()

@@ -64,6 +64,51 @@ import Testing
         }
     }
 
+    @Test("unfinished frames share a budget, which a closed connection gives back and small frames do not need")
+    func budget() async throws {
+        let budget = FrameBudget(bytes: 1 << 20)
+        try await withPair { client, server in
+            server.limit(by: budget)
+            let fitting = CallFrame.message([UInt8](repeating: 1, count: 1 << 19))
+            let writing = Task {
+                for _ in 0..<4 { try await client.write(fitting) }
+                try await client.write(.message([UInt8](repeating: 0, count: 3 << 20)))
+            }
+            for _ in 0..<4 { #expect(try await server.read() == fitting) }
+            #expect(await #expect(throws: RPCError.self) { try await server.read() }?.code == .resourceExhausted)
+            writing.cancel()
+            _ = await writing.result
+        }
+        #expect(budget.change(from: 0, to: 1 << 20))
+        try await withPair { client, server in
+            server.limit(by: budget)
+            try await client.write(.message([1]))
+            #expect(try await server.read() == .message([1]))
+        }
+    }
+
+    @Test("a frame that is never finished ends its connection, and an idle connection stays")
+    func unfinished() async throws {
+        let reactor = try Reactor()
+        defer { reactor.shutdown() }
+        var ends = try socketPair()
+        let client = try ByteStream(ends.takeFirst(), reactor: reactor)
+        let socket = try ByteStream(ends.takeSecond(), reactor: reactor)
+        let server = CallConnection(socket, reactor: reactor, largestFrame: 1 << 20)
+        let checking = Task {
+            while !Task.isCancelled {
+                server.checkProgress(patience: 2)
+                await Task.yield()
+            }
+        }
+        defer { checking.cancel() }
+        for _ in 0..<5 { server.checkProgress(patience: 2) }
+        try writeAll(client.raw, [3, 0, 0, 0, 1, 7, 3, 0, 0, 0, 9, 1])
+        #expect(try await server.read() == .message([7]))
+        #expect(await #expect(throws: RPCError.self) { try await server.read() }?.code == .deadlineExceeded)
+        client.shutdown()
+    }
+
     @Test("the socket serves a stock HTTP/2 client beside ours, whatever others send to it")
     func bothProtocols() async throws {
         try await TestServer.with { test in

@@ -40,6 +40,18 @@ private let shop = """
         #expect(stack.resources[1].fields.isEmpty)
     }
 
+    @Test("a key with an alias of a list is refused at once", arguments: ["*l11 : 1", "[*l11]: 1"])
+    func aliasedKey(entry: String) throws {
+        var text = "stack: shop\nx-0: &l0 [a]\n"
+        for level in 1...11 {
+            let items: String = [String](repeating: "*l\(level - 1)", count: 9).joined(separator: ", ")
+            text += "x-\(level): &l\(level) [\(items)]\n"
+        }
+        #expect(try StackFile.read(text, path: "f").name == "shop")
+        let error = #expect(throws: CoveyError.self) { try StackFile.read(text + entry, path: "f") }
+        #expect(error?.message.hasPrefix("f:14:") == true && error?.message.contains("alias") == true)
+    }
+
     @Test(
         "what is wrong is named by line and column",
         arguments: [

@@ -102,6 +102,7 @@ LONG_SHARDS = {
     "tasks": r"\.BatchTests/life",
     "trash": r"\.LongStackForkTests/undo|\.HistoryTests/removedContainers",
     "upgrade": r"\.Long(Cluster|Proxy)?UpgradeTests/",
+    "vpn": r"\.LongVPNTests/",
     "wireguard": r"\.LongServiceTests/wireGuard",
 }
 # Other tests of the gate that have higher counts with COVEY_SOAK.

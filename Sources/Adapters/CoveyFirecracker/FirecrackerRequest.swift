@@ -27,25 +27,33 @@ struct FirecrackerRequest: Hashable, Sendable {
     static func configuration(_ plan: LaunchPlan, _ places: FirecrackerPlaces, _ version: FirecrackerVersion)
         -> [FirecrackerRequest]
     {
+        let cpu: [FirecrackerRequest] = hiding(
+            nesting: !plan.nestedVirtualization, fsrm: HostProcessor.current.hidesFSRM)
         let needed: [FirecrackerRequest] =
             [machine(plan), kernel(plan, places)]
             + plan.disks.indices.map { drive(plan, $0, places) }
             + plan.interfaces.enumerated().map { interface($1, $0, version) }
             + [vsock(places), FirecrackerRequest("PUT", "/entropy", [:])]
-        return needed + (version.reportsFreePages ? balloon(plan) : []) + (plan.nestedVirtualization ? [] : [noNesting])
+        return needed + (version.reportsFreePages ? balloon(plan) : []) + cpu
     }
 
-    /// Hides VMX (CPUID 1, ECX bit 5) and SVM (CPUID 0x80000001, ECX bit 2). Saved memory keeps the result.
-    private static let noNesting: FirecrackerRequest = {
-        let leaves = [("0x1", 5), ("0x80000001", 2)].map { leaf, bit -> JSONValue in
-            let bitmap = "0b" + String(repeating: "x", count: 31 - bit) + "0" + String(repeating: "x", count: bit)
-            let modifier = JSONValue.object(["register": "ecx", "bitmap": .string(bitmap)])
+    /// Hides VMX (CPUID 1, ECX bit 5) and SVM (CPUID 0x80000001, ECX bit 2), and FSRM (CPUID 7, EDX bit 4). Saved memory
+    /// keeps the result.
+    static func hiding(nesting: Bool, fsrm: Bool) -> [FirecrackerRequest] {
+        // The flags replace KVM's, in which 1 says that a leaf has subleaves.
+        func clearing(_ leaf: String, _ register: String, bit: Int, flags: Int64 = 0) -> JSONValue {
+            let bitmap: String =
+                "0b" + String(repeating: "x", count: 31 - bit) + "0" + String(repeating: "x", count: bit)
+            let modifier: JSONValue = .object(["register": .string(register), "bitmap": .string(bitmap)])
             return .object([
-                "leaf": .string(leaf), "subleaf": "0x0", "flags": .integer(0), "modifiers": .array([modifier]),
+                "leaf": .string(leaf), "subleaf": "0x0", "flags": .integer(flags), "modifiers": .array([modifier]),
             ])
         }
-        return FirecrackerRequest("PUT", "/cpu-config", ["cpuid_modifiers": .array(leaves)])
-    }()
+        var leaves: [JSONValue] = []
+        if nesting { leaves += [clearing("0x1", "ecx", bit: 5), clearing("0x80000001", "ecx", bit: 2)] }
+        if fsrm { leaves.append(clearing("0x7", "edx", bit: 4, flags: 1)) }
+        return leaves.isEmpty ? [] : [FirecrackerRequest("PUT", "/cpu-config", ["cpuid_modifiers": .array(leaves)])]
+    }
 
     /// How many devices a machine cannot do without: its disks and interfaces, the channel and the source of entropy.
     static func neededDevices(_ plan: LaunchPlan) -> Int { plan.disks.count + plan.interfaces.count + 2 }

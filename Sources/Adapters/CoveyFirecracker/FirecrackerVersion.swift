@@ -49,15 +49,16 @@ struct FirecrackerVersion: Hashable, Sendable, Comparable, CustomStringConvertib
     var canPause: Bool { numbers != [1, 16, 1] }
 
     /// How guests may be restored wrongly on a host kernel, given as `uname -r`. Forks and boot templates are restores
-    /// too. Source: Firecracker, pull requests 5972 and 6200.
+    /// too. Source: Firecracker, pull requests 5972 and 6200, and the changelog of 1.19.0.
     func restoreFaults(onKernel release: String) -> [String] {
         var faults: [String] = []
         let series = release.split { !$0.isNumber }.prefix(2).compactMap { Int($0) }
         if self < FirecrackerVersion(numbers: [1, 16, 1]), !series.lexicographicallyPrecedes([6, 18]) {
             faults.append("on Linux 6.18 or later and a CPU with CET, a restored guest can crash")
         }
-        if self <= FirecrackerVersion(numbers: [1, 17, 0]) {
+        if self < FirecrackerVersion(numbers: [1, 19, 0]) {
             faults.append("the clock of a restored guest with several CPUs can run backwards")
+            faults.append("a restored guest can lose a device access or AMX state, which 1.19.0 fixes")
         }
         return faults
     }

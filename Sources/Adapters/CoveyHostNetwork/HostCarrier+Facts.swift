@@ -21,9 +21,11 @@ extension HostCarrier {
         if available { problems += try hostFirewall.nativeProblems() }
         problems += remarks
         let own = Set(links.filter { names.isOurs($0) }.map(\.index))
-        return NetworkHostFacts(
+        var facts: NetworkHostFacts = NetworkHostFacts(
             available: available, problems: problems, hasIPv6: HostSetting.hasIPv6,
-            routed: HostCarrier.routed(routes, without: own))
+            routed: HostCarrier.routed(routes.filter(\.isOwnSubnet), without: own))
+        facts.pool.remoteRoutes = HostCarrier.routed(routes.filter { !$0.isOwnSubnet }, without: own)
+        return facts
     }
 
     /// Blocks that lead elsewhere than to every place, to this host itself or to our own bridges.

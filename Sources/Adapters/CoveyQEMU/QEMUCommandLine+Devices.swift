@@ -77,7 +77,10 @@ extension QEMUCommandLine {
     /// Under emulation a virtio-mmio device has no eventfd, which the thread needs.
     private var hasIOThread: Bool { plan.tuning.ioThread && plan.accelerator == .kvm }
 
-    var ioThread: [String] { hasIOThread ? ["-object", "iothread,id=io0"] : [] }
+    /// The I/O thread has workers of its own, besides the main loop's 64. QEMU aborts if it cannot create one.
+    static let ioThreadPool: Int = 16
+
+    var ioThread: [String] { hasIOThread ? ["-object", "iothread,id=io0,thread-pool-max=\(Self.ioThreadPool)"] : [] }
 
     /// A disk in a slot must be the same device as one that is plugged in later, and has a queue for each vCPU anyway.
     private func tuning(of disk: DiskPlan) -> String {

@@ -96,6 +96,8 @@ struct QEMUCommandLine: Sendable {
     var threads: TCGThreads = .multi
     /// The installed QEMU; nil if unknown, which leaves out the options that only some versions accept.
     var version: QEMUVersion?
+    /// See ``HostProcessor/hidesFSRM``.
+    var hidesFSRM: Bool = false
 
     /// A QMP monitor on a chardev. QEMU 11.1 deprecates `-mon` for an object that older versions lack; this short form
     /// works in all. Source: QEMU, docs/about/deprecated.rst.
@@ -133,7 +135,7 @@ struct QEMUCommandLine: Sendable {
 
     private var accelerator: [String] {
         switch plan.accelerator {
-        case .kvm: ["-accel", "kvm", "-cpu", plan.nestedVirtualization ? "host" : "host,-vmx,-svm"]
+        case .kvm: ["-accel", "kvm", "-cpu", hostCPU]
         case .tcg, .auto:
             [
                 "-accel",
@@ -143,6 +145,13 @@ struct QEMUCommandLine: Sendable {
                 "-cpu", "max,-erms,-fsrm",
             ]
         }
+    }
+
+    private var hostCPU: String {
+        var options: [String] = plan.nestedVirtualization ? ["host"] : ["host", "-vmx", "-svm"]
+        if hidesFSRM { options.append("-fsrm") }
+        if let bits = plan.tuning.addressBits { options.append("host-phys-bits-limit=\(bits)") }
+        return options.joined(separator: ",")
     }
 
     private var memory: [String] {

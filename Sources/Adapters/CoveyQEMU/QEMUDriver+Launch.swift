@@ -108,7 +108,8 @@ extension QEMUDriver {
         let files = try await pool.run { [openTap] in try LaunchFiles(plan, numbers, undo: undo, openTap: openTap) }
         let stream = try await ByteStream.connect(to: plan.controlSocket, reactor: reactor)
         let command = QEMUCommandLine(
-            binary: binary, plan: plan, numbers: numbers, hostTSC: tsc, threads: threads, version: version)
+            binary: binary, plan: plan, numbers: numbers, hostTSC: tsc, threads: threads, version: version,
+            hidesFSRM: HostProcessor.current.hidesFSRM)
         let groups = plan.accelerator == .kvm ? try await pool.run { KVMDevice.probe().groups } : []
         var request = SpawnRequest(
             name: plan.processName, arguments: command.arguments, user: plan.user, groups: groups,
@@ -143,9 +144,10 @@ extension QEMUDriver {
             memory: plan.memory, cpus: plan.cpus, accelerator: plan.accelerator,
             hasTemplate: plan.state?.template != nil)
         // A thread a CPU, up to 64 for the disks, and a handful of QEMU's own.
+        let extra: Int = plan.tuning.ioThread ? QEMUCommandLine.ioThreadPool + 1 : 0
         return ResourceLimits(
             memory: memoryLimit(for: plan.awaitsMigration ? plan.memory : plan.ownMemory, of: guest),
-            tasks: plan.cpus + 96, cpus: plan.cpuLimit, openFiles: 1024)
+            tasks: plan.cpus + 96 + extra, cpus: plan.cpuLimit, openFiles: 1024)
     }
 
     /// The guest's memory counts as QEMU's, and so do its translation cache, heap and the page tables of both.

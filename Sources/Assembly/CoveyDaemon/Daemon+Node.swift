@@ -20,6 +20,7 @@ internal import CoveyRootDisks
 internal import CoveyServer
 internal import CoveyShares
 internal import CoveySystem
+internal import CoveyText
 internal import CoveyVMM
 internal import FoundationEssentials
 internal import Logging
@@ -152,6 +153,7 @@ extension Daemon {
         if node.concurrentStarts == .max { node.concurrentStarts = 2 * host.cpus }
         node.memory = host.memory
         node.hostKernel = host.release
+        node.tuning.addressBits = HostProcessor.current.addressBitsLimit
         node.accelerator = settings.accelerator
         node.certificates = certificates
         return node
@@ -168,7 +170,7 @@ extension Daemon {
     /// What machines trust beside their image's authorities. Errors: the file cannot be read, or holds none.
     private func guestCertificates() throws -> [String] {
         guard let path = settings.guestAuthorities else { return [] }
-        let text = String(decoding: try readFile(path, limit: 1 << 20), as: UTF8.self)
+        let text: String = try TextFile(path).text
         let (begin, end) = ("-----BEGIN CERTIFICATE-----", "-----END CERTIFICATE-----")
         var found: [String] = []
         var isInside = false

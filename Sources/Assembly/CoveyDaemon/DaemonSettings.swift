@@ -55,6 +55,8 @@ package struct DaemonSettings: Sendable {
     package var namesEndpoint: (address: IPAddress, port: UInt16)?
     /// Where names that are no machines' are asked for; empty is where this host asks.
     package var resolvers: [IPAddress] = []
+    /// The ranges that new networks get their blocks from; empty means the built-in ones.
+    package var networkPool: [AddressBlock] = []
     /// Interfaces that are made ahead of need.
     package var spareTaps = 8
     /// A PEM file of further authorities that machines trust; nil is none.

@@ -33,7 +33,7 @@ struct Networking: Sendable {
         let upstreams: UpstreamSource =
             settings.resolvers.isEmpty
             ? .file("/etc/resolv.conf") : .fixed(settings.resolvers.map { SocketEndpoint($0, port: 53) })
-        host = DaemonNetwork(base: network, opener: opener)
+        host = DaemonNetwork(base: network, opener: opener, ranges: settings.networkPool)
         var dns = NamesSettings(
             host: settings.namesEndpoint.map { SocketEndpoint($0.address, port: $0.port) }, upstreams: upstreams,
             link: { HostNetwork.bridge(of: $0.id, instance: instance) })
@@ -69,11 +69,13 @@ private struct DaemonNetwork: NetworkHost, TrafficWatch {
     let opener: EgressOpener
     private let remembered: Remembered<NetworkHostFacts>
 
-    init(base: HostNetwork, opener: EgressOpener) {
+    init(base: HostNetwork, opener: EgressOpener, ranges: [AddressBlock]) {
         self.base = base
         self.opener = opener
-        remembered = Remembered {
-            await base.facts()
+        remembered = Remembered<NetworkHostFacts> {
+            var facts: NetworkHostFacts = await base.facts()
+            facts.pool.ranges = ranges
+            return facts
         } isFresh: {
             $1 < DaemonNetwork.lifetime
         }
@@ -109,10 +111,17 @@ extension ResolvedRoute {
 
 extension Daemon {
     /// Makes the network of machines that name none, where the host can carry networks.
+    ///
+    /// Without a usable block the daemon starts anyway, and each VM that needs the network tries again.
     func makeDefaultNetwork(_ host: any NetworkHost, _ repositories: Repositories) async throws {
         let facts = await host.facts()
         guard facts.available else { return }
-        _ = try await repositories.networks.ensureDefault(avoiding: facts.routed, withIPv6: facts.hasIPv6)
+        do {
+            _ = try await repositories.networks.ensureDefault(
+                avoiding: facts.routed, from: facts.pool, withIPv6: facts.hasIPv6)
+        } catch let error as CoveyError where error.code == .exhausted || error.code == .invalid {
+            logger.warning("cannot create the default network", metadata: ["error": "\(error)"])
+        }
     }
 
     /// Has the host's resolver ask us for machines' names, where it can be told. Returns what is to be said of it.

@@ -1,35 +1,5 @@
-/// Handles text files as editors save them and as people paste them.
+/// Handles text as people type and paste it.
 package enum InputText {
-    /// Decodes UTF-8, or UTF-16 with a byte order mark, and turns CRLF and CR line endings into LF.
-    ///
-    /// - Parameter lossy: Whether invalid UTF-8 becomes U+FFFD instead of an error.
-    /// - Throws: ``ErrorCode/invalid`` with the line, for any other encoding.
-    package static func decode(_ bytes: [UInt8], path: String, lossy: Bool = false) throws(CoveyError) -> String {
-        var bytes = bytes
-        if bytes.starts(with: [0xFF, 0xFE]) || bytes.starts(with: [0xFE, 0xFF]), bytes.count.isMultiple(of: 2) {
-            let (high, low) = bytes[0] == 0xFE ? (0, 1) : (1, 0)
-            var units: [UInt16] = []
-            for index in stride(from: 0, to: bytes.count, by: 2) {
-                units.append(UInt16(bytes[index + high]) << 8 | UInt16(bytes[index + low]))
-            }
-            if let text = String(validating: units, as: UTF16.self) { bytes = Array(text.utf8) }
-        }
-        while bytes.starts(with: [0xEF, 0xBB, 0xBF]) { bytes.removeFirst(3) }
-        let (lineFeed, carriageReturn) = (UInt8(ascii: "\n"), UInt8(ascii: "\r"))
-        let ending = bytes.contains(lineFeed) ? lineFeed : carriageReturn
-        var lines: [String] = []
-        for var line in bytes.split(separator: ending, omittingEmptySubsequences: false) {
-            while line.last == carriageReturn { line.removeLast() }
-            guard !line.contains(0), lossy || String(validating: line, as: UTF8.self) != nil else {
-                throw CoveyError(
-                    .invalid, "\(path):\(lines.count + 1): the line is not UTF-8 text", remedy: "save the file as UTF-8"
-                )
-            }
-            lines.append(String(decoding: line, as: UTF8.self))
-        }
-        return lines.joined(separator: "\n")
-    }
-
     /// The text without leading and trailing white space.
     package static func trimmed(_ text: String) -> String {
         var rest = text.drop(while: \.isWhitespace)

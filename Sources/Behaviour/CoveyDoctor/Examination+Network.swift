@@ -128,7 +128,12 @@ extension Examination {
         }
         return root.blocks.sorted { $0.key < $1.key }.map { name, block in
             let check = "network.block.\(name)"
-            guard let route = routes.first(where: { $0.block.overlaps(block) }) else {
+            // The bridge's route wins over a wider one, and hides no neighbour if that leads through a gateway or a VPN.
+            let conflicts: [RouteList.Route] = routes.filter { route in
+                let isRemote: Bool = route.hasGateway || route.block.length == 1
+                return route.block.overlaps(block) && !(isRemote && route.block.length < block.length)
+            }
+            guard let route = conflicts.first else {
                 return Finding(check, .pass, "no host route conflicts with network \(name), \(block)")
             }
             return Finding(
@@ -162,7 +167,13 @@ private struct SocketList {
 
 /// Routes, as `/proc/net/route` lists them. Source: proc_pid_net(5).
 private struct RouteList {
-    var routes: [(link: String, block: AddressBlock)] = []
+    struct Route {
+        let link: String
+        let block: AddressBlock
+        let hasGateway: Bool
+    }
+
+    var routes: [Route] = []
 
     init(_ text: String) {
         for line in text.split(separator: "\n").dropFirst() {
@@ -171,7 +182,7 @@ private struct RouteList {
                 let block = AddressBlock(
                     .v4(IPv4Address(bits: UInt32(bigEndian: target))), length: mask.nonzeroBitCount)
             else { continue }
-            routes.append((String(fields[0]), block))
+            routes.append(Route(link: String(fields[0]), block: block, hasGateway: fields[2] != "00000000"))
         }
     }
 }

@@ -45,8 +45,10 @@ package struct NetworkHostFacts: Hashable, Sendable {
     package var problems: [String]
     /// Whether IPv6 can be carried.
     package var hasIPv6: Bool
-    /// Blocks that are routed on the host already, which a new network avoids.
+    /// The subnets of the host's own addresses, which no network may overlap.
     package var routed: [AddressBlock]
+    /// The addresses for new networks, and the host's other routes.
+    package var pool: AddressPool = AddressPool()
 
     /// Makes facts.
     package init(available: Bool, problems: [String] = [], hasIPv6: Bool = false, routed: [AddressBlock] = []) {

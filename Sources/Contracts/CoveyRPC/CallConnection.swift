@@ -13,6 +13,20 @@ package final class CallConnection: Sendable {
         /// How often ``watchPeer(interval:)`` has found the reader waiting since bytes last arrived.
         var silences = 0
         var failure: (any Error)?
+        /// How often ``checkProgress(patience:)`` has found the reader waiting for the rest of the current frame.
+        var stalls: Int = 0
+        var budget: FrameBudget?
+        /// What the budget counts for this connection.
+        var charged: Int = 0
+
+        /// Tells the budget the size of the unfinished frame. Returns whether it fits.
+        mutating func charge(_ size: Int) -> Bool {
+            let counted: Int = size > FrameBudget.uncounted ? size : 0
+            guard counted != charged, let budget else { return true }
+            guard budget.change(from: charged, to: counted) else { return false }
+            charged = counted
+            return true
+        }
     }
 
     private let socket: ByteStream
@@ -28,6 +42,11 @@ package final class CallConnection: Sendable {
         self.reactor = reactor
         self.largestFrame = largestFrame
     }
+
+    deinit { _ = input.withLock { $0.charge(0) } }
+
+    /// Counts unfinished frames against a budget. A read fails if that is used up.
+    package func limit(by budget: FrameBudget) { input.withLock { $0.budget = budget } }
 
     /// Sends the greeting. Returns whether the peer has sent it too.
     package func greet() async throws -> Bool {
@@ -74,9 +93,19 @@ package final class CallConnection: Sendable {
                     code: .resourceExhausted, message: "a message of \(length) bytes is larger than \(largestFrame)")
             }
             let size = CallFrame.headerSize + length
-            guard size <= input.bytes.count else { return (nil, size - input.bytes.count) }
+            guard size <= input.bytes.count else {
+                let held: Int = input.bytes.count
+                if input.charge(held) { return (nil, size - held) }
+                throw RPCError(
+                    code: .resourceExhausted,
+                    message: "this user's unfinished messages exceed \((input.budget?.limit ?? 0) >> 20) MiB")
+            }
+            _ = input.charge(0)
+            input.stalls = 0
             let payload = input.bytes.prefix(size).dropFirst(CallFrame.headerSize)
+            // A slice would keep the whole frame's memory until more bytes arrive.
             input.bytes.removeFirst(size)
+            if size > FrameBudget.uncounted { input.bytes = Array(input.bytes)[...] }
             return (try CallFrame(kind: kind, payload: payload), 0)
         }
     }
@@ -110,6 +139,17 @@ package final class CallConnection: Sendable {
             }
             if silences >= 3 { return abort(with: RPCError(code: .unavailable, message: "the peer does not respond")) }
         }
+    }
+
+    /// Aborts the connection once so many checks have found the reader waiting for the rest of the same frame.
+    ///
+    /// A connection that is idle between frames, or that nobody reads, stays open.
+    package func checkProgress(patience: Int) {
+        let isStalled: Bool = input.withLock { input in
+            if input.isWaiting && !input.bytes.isEmpty { input.stalls += 1 }
+            return input.stalls >= patience
+        }
+        if isStalled { abort(with: RPCError(code: .deadlineExceeded, message: "the peer did not finish its message")) }
     }
 
     /// Returns when the peer has closed, even if its frames have not been read.

@@ -6,6 +6,8 @@ package struct DeviceTuning: Hashable, Codable, Sendable {
     package var ioThread = false
     /// Whether each disk and interface has a queue for each vCPU.
     package var multiQueue = false
+    /// The most physical address bits of a guest under KVM, which place its PCI window; nil means the host's.
+    package var addressBits: Int?
 
     /// All off.
     package init() {}

@@ -99,6 +99,7 @@ enum DaemonProgram {
         settings.hasNetworks = configuration.network == .auto
         settings.namesEndpoint = configuration.names.map { ($0.address, $0.port) }
         settings.resolvers = configuration.resolvers
+        settings.networkPool = configuration.networkPool
         settings.spareTaps = configuration.taps
         settings.guestAuthorities = configuration.guestCA
         settings.node.proxy = configuration.guestProxy

@@ -1,10 +1,12 @@
 internal import CoveyModel
+internal import CoveyText
 
 /// What cloud-init finds in a machine: its data source NoCloud, in the folder where it looks before any disk.
 ///
 /// Source: cloud-init's documentation of NoCloud, "local filesystem".
 struct CloudSeed: Sendable {
     private static let folder = HostFile.seedDirectory
+    private static let gzipHeader: [UInt8] = [0x1f, 0x8b]
 
     /// The user's file.
     let userData: String
@@ -14,7 +16,11 @@ struct CloudSeed: Sendable {
     /// The files of the seed. Blocks. Errors: ``ErrorCode/notFound``; ``ErrorCode/invalid`` for what cloud-init would pass
     /// over in silence.
     func files() throws -> [MachineFile] {
-        let data = try HostFile(userData, to: "\(Self.folder)/user-data", mode: 0o600).read()
+        var data: MachineFile = try HostFile(userData, to: "\(Self.folder)/user-data", mode: 0o600).read()
+        if let bytes = data.content, !bytes.starts(with: Self.gzipHeader) {
+            let text: String = try TextFile(bytes: bytes, path: userData).text
+            data = MachineFile(path: data.path, mode: data.mode, content: Array(text.utf8))
+        }
         guard let content = data.content, Self.isKnown(content) else {
             throw CoveyError(
                 .invalid, "\(userData) is not valid cloud-init user data",
@@ -38,6 +44,6 @@ struct CloudSeed: Sendable {
 
     /// Whether it begins as cloud-init's formats do, or is compressed.
     private static func isKnown(_ content: [UInt8]) -> Bool {
-        content.starts(with: [0x1f, 0x8b]) || beginnings.contains { content.starts(with: Array($0.utf8)) }
+        content.starts(with: gzipHeader) || beginnings.contains { content.starts(with: Array($0.utf8)) }
     }
 }

@@ -1,6 +1,5 @@
 internal import CoveyModel
-internal import CoveySystem
-internal import Glibc
+internal import CoveyText
 internal import Yams
 
 /// A configuration file's settings with their lines.
@@ -16,11 +15,9 @@ struct ConfigurationFile: Sendable {
 
     /// Reads a file. One that is not there is empty unless it is `required`.
     static func read(_ path: String, required: Bool) throws -> ConfigurationFile {
-        let bytes: [UInt8]
-        do {
-            bytes = try readFile(path, limit: 1 << 20)
-        } catch {
-            guard error.isErrno(ENOENT) else { throw error.coveyError }
+        let text: String
+        do throws(CoveyError) { text = try TextFile(path).text } catch {
+            guard error.code == .notFound else { throw error }
             guard !required else {
                 throw CoveyError(
                     .notFound, "the configuration file \(path) does not exist",
@@ -28,12 +25,12 @@ struct ConfigurationFile: Sendable {
             }
             return ConfigurationFile(path: path, values: [:])
         }
-        let text = try InputText.decode(bytes, path: path, lossy: true)
         return try InputText.parse(text, path: path) { try parse($0, path: path) }
     }
 
     /// Reads a text. Errors: ``ErrorCode/invalid`` with the line.
     static func parse(_ text: String, path: String) throws -> ConfigurationFile {
+        try YAMLKeys.check(text, path: path)
         let root: Yams.Node?
         do {
             root = try Yams.compose(yaml: text)
@@ -78,7 +75,7 @@ struct ConfigurationFile: Sendable {
     }
 
     private static let lists: Set<SettingKey> = [
-        .catalogSources, .etcdJoin, .networkResolvers, .registryMirrors, .registryPlainHTTP,
+        .catalogSources, .etcdJoin, .networkPool, .networkResolvers, .registryMirrors, .registryPlainHTTP,
     ]
 
     /// A value as one string. Settings with several entries also take a list, or a map for `NAME=VALUE` entries.

@@ -69,6 +69,8 @@ package struct DaemonConfiguration: Hashable, Sendable {
     package var names: Endpoint?
     /// Where names that are no machines' are asked for; empty is where this host asks.
     package var resolvers: [IPAddress]
+    /// The ranges that new networks get their blocks from; empty means the built-in ones.
+    package var networkPool: [AddressBlock]
     /// Interfaces that are made ahead of need.
     package var taps: Int
     /// The HTTP proxy of machines' programs; nil is none.

@@ -61,6 +61,7 @@ package struct ResolvedConfiguration: Sendable {
             socketGroup: try reader.text(.socketGroup), catalogs: try reader.catalogs(),
             catalogCA: try reader.path(.catalogCA), network: try reader.word(.networkMode),
             names: try reader.endpoint(.networkNames), resolvers: try reader.addresses(.networkResolvers),
+            networkPool: try reader.ranges(.networkPool),
             taps: try reader.number(.networkTaps, 0...256), guestProxy: try reader.text(.guestProxy),
             guestKernelArguments: try reader.kernelArguments(),
             bootTemplates: try reader.number(.machineBootTemplates, 0...256),
@@ -210,6 +211,16 @@ private struct SettingReader {
         return try list(value).map { text in
             guard let address = IPAddress(text) else { throw refusal(key, text, source, "is not an IP address") }
             return address
+        }
+    }
+
+    func ranges(_ key: SettingKey) throws -> [AddressBlock] {
+        let (value, source) = try raw(key)
+        return try list(value).map { (text: String) throws -> AddressBlock in
+            guard let range = AddressBlock(text), case .v4 = range.address, (8...24).contains(range.length) else {
+                throw refusal(key, text, source, "is not an IPv4 range of /8 to /24, such as 10.200.0.0/16")
+            }
+            return range
         }
     }
 
@@ -406,7 +417,7 @@ private struct SettingReader {
         case .networkTaps: "8"
         case .catalogCA, .catalogSources, .clusterWatchdog, .etcdAuthority, .etcdJoin, .etcdListen, .guestCA,
             .guestProxy, .imageMirror,
-            .networkResolvers, .nodeName, .programGuard, .guestKernelArguments,
+            .networkPool, .networkResolvers, .nodeName, .programGuard, .guestKernelArguments,
             .programGuest, .programQEMU, .programCloudHypervisor,
             .registryAuthorities, .registryMirrors, .registryPlainHTTP, .socketGroup, .apiListen, .apiNames, .oidcCA,
             .oidcIssuer, .httpListen, .e2bDomain, .alertsWebhook:

@@ -39,6 +39,7 @@ package enum SettingKey: String, CaseIterable, Sendable {
     case machineMemory = "machine.memory"
     case networkMode = "network.mode"
     case networkNames = "network.names"
+    case networkPool = "network.pool"
     case networkResolvers = "network.resolvers"
     case networkTaps = "network.taps"
     case nodeName = "node.name"
@@ -118,6 +119,8 @@ package enum SettingKey: String, CaseIterable, Sendable {
         case .machineMemory: "default memory per VM"
         case .networkMode: "auto, or off to disable VM networking and leave the host's network unchanged"
         case .networkNames: "ADDRESS:PORT of the DNS server that resolves VM names for the host; empty disables it"
+        case .networkPool:
+            "comma-separated IPv4 ranges, /8 to /24, for new networks (default: 10.83 to 10.127, and 172.20 to 172.31)"
         case .networkResolvers: "upstream DNS servers (default: the host's)"
         case .networkTaps: "number of tap devices to create in advance"
         case .nodeName: "node name, unique within the store (default: the host name)"

@@ -1,6 +1,6 @@
 internal import CoveyModel
 internal import CoveySystem
-internal import Glibc
+internal import CoveyText
 internal import Yams
 
 /// A credential that a user lets into workspaces.
@@ -36,19 +36,19 @@ package struct UserConfiguration: Hashable, Sendable {
 
     /// Reads a file; one that is not there sets nothing. Blocks. Errors: ``ErrorCode/invalid`` with the line.
     package init(file path: String) throws {
-        let bytes: [UInt8]
-        do throws(SystemError) { bytes = try readFile(path, limit: 1 << 20) } catch {
-            guard error.isErrno(ENOENT) || error.isErrno(ENOTDIR) else { throw error.coveyError }
+        let text: String
+        do throws(CoveyError) { text = try TextFile(path).text } catch {
+            guard error.code == .notFound else { throw error }
             self.init()
             return
         }
-        let text = try InputText.decode(bytes, path: path, lossy: true)
         self = try InputText.parse(text, path: path) { try UserConfiguration(text: $0, path: path) }
     }
 
     /// Reads a text. Errors: ``ErrorCode/invalid`` with the line.
     package init(text: String, path: String) throws {
         self.init()
+        try YAMLKeys.check(text, path: path)
         let root: Yams.Node?
         do { root = try Yams.compose(yaml: text) } catch {
             throw CoveyError(.invalid, "\(path) is not valid YAML: \(error)")

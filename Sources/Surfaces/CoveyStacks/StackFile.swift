@@ -1,4 +1,5 @@
 package import CoveyModel
+internal import CoveyText
 internal import Yams
 
 /// Reads a stack's file. Every error names the line and the column.
@@ -63,6 +64,7 @@ package struct StackFile {
     }
 
     private func compose(_ text: String) throws(CoveyError) -> Yams.Node {
+        try YAMLKeys.check(text, path: path)
         let root: Yams.Node?
         do { root = try Yams.compose(yaml: text) } catch {
             let (mark, problem) = Self.place(of: error)

@@ -70,6 +70,8 @@ struct HostRoute: Hashable, Sendable {
     var link: Int32?
     /// The table that it stands in.
     var table: UInt32
+    /// Whether the kernel added it for an address of the link (`RTPROT_KERNEL`).
+    var isOwnSubnet: Bool
 
     static let localTable: UInt32 = 255
 
@@ -82,6 +84,7 @@ struct HostRoute: Hashable, Sendable {
             let zero = IPAddress(family: family, bytes: [UInt8](repeating: 0, count: family == 2 ? 4 : 16)[...])
         else { return nil }
         self.table = UInt32(table)
+        isOwnSubnet = answer.body.integer(at: 5, as: UInt8.self) == 2
         var target = zero
         for attribute in answer.attributes(after: 12) {
             switch attribute.type {

@@ -76,26 +76,56 @@ package struct BackupCredentials: Hashable, Codable, Sendable, CustomStringConve
         let remedy =
             "write AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=… to a file, and pass it as --credentials-file"
         var variables: [String: String] = [:]
-        for (index, line) in lines(of: text).enumerated() where !line.isEmpty && !"#[".contains(line.first ?? "#") {
-            let parts = line.dropFirst(line.hasPrefix("export ") ? 7 : 0).split(separator: "=", maxSplits: 1).map(
-                trimmed)
-            var name = parts.first?.uppercased() ?? ""
-            if name == "AWS_REGION" || name == "REGION" { name = regionVariable }
-            if name == "RESTIC_REPOSITORY" || name == "RESTIC_PASSWORD" { continue }
-            guard parts.count == 2, (keyVariables + [tokenVariable, regionVariable]).contains(name),
-                variables[name] == nil
-            else {
-                throw CoveyError(
-                    .invalid, "line \(index + 1) of the credentials file is unknown, empty or repeated", remedy: remedy)
+        var profile: Substring?
+        var usedProfiles: Set<Substring?> = []
+        for (index, line) in lines(of: text).enumerated() where !"#;".contains(line.first ?? "#") {
+            func refusal(_ why: String, remedy: String) -> CoveyError {
+                CoveyError(.invalid, "line \(index + 1) of the credentials file \(why)", remedy: remedy)
             }
-            let isQuoted =
-                parts[1].count >= 2 && parts[1].first == parts[1].last && "\"'".contains(parts[1].first ?? " ")
-            variables[name] = String(isQuoted ? parts[1].dropFirst().dropLast() : parts[1])
+            if line.hasPrefix("[") {
+                profile = line
+                continue
+            }
+            let parts: [Substring] = line.dropFirst(line.hasPrefix("export ") ? 7 : 0)
+                .split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
+            guard parts.count == 2 else { throw refusal("is not NAME=VALUE", remedy: remedy) }
+            var name: String = trimmed(parts[0]).uppercased()
+            if name == "AWS_REGION" || name == "REGION" { name = regionVariable }
+            guard (keyVariables + [tokenVariable, regionVariable]).contains(name) else {
+                // A profile has the AWS CLI's own settings too.
+                if profile != nil || name == "RESTIC_REPOSITORY" || name == "RESTIC_PASSWORD" { continue }
+                throw refusal("sets an unknown variable", remedy: remedy)
+            }
+            usedProfiles.insert(profile)
+            guard usedProfiles.count == 1 else {
+                throw refusal("belongs to a second profile", remedy: "copy one profile to a file of its own")
+            }
+            guard let value = unquoted(parts[1]) else {
+                throw refusal("has an unclosed quote, or text after its quotes", remedy: remedy)
+            }
+            guard variables[name] == nil || variables[name] == value else {
+                throw refusal("sets \(name) again", remedy: "remove one of the lines")
+            }
+            if !value.isEmpty { variables[name] = value }
         }
         if let missing = keyVariables.first(where: { variables[$0]?.isEmpty != false }) {
             throw CoveyError(.invalid, "an S3 store needs \(missing)", remedy: remedy)
         }
         return variables
+    }
+
+    /// A value without its quotes and its comment, which starts at a `#` after white space. Nil for wrong quotes.
+    private static func unquoted(_ text: Substring) -> String? {
+        let value: Substring = trimmed(text)
+        if let quote = value.first, quote == "\"" || quote == "'" {
+            guard let end = value.dropFirst().firstIndex(of: quote) else { return nil }
+            let rest: Substring = trimmed(value[end...].dropFirst())
+            return "#;".contains(rest.first ?? "#") ? String(value[..<end].dropFirst()) : nil
+        }
+        let comment: Substring.Index? = text.indices.dropFirst().first { index in
+            "#;".contains(text[index]) && text[text.index(before: index)].isWhitespace
+        }
+        return String(trimmed(text[..<(comment ?? text.endIndex)]))
     }
 
     private static func lines(of text: String) -> [Substring] {

@@ -36,6 +36,7 @@ struct SavedMemory: Sendable {
         if plan.room.bytes > 0 { record.room = plan.room }
         record.hostKernel = vm.settings.hostKernel
         if plan.tuning != DeviceTuning() { record.tuning = plan.tuning }
+        if plan.accelerator == .kvm, plan.tuning.addressBits != nil { record.version = 2 }
         // A restored store learns the devices of a newer run from here.
         record.shape = machine.status.shape
         if plan.accelerator == .kvm { record.hidesNesting = !plan.nestedVirtualization }

@@ -2,15 +2,6 @@ internal import CoveyModel
 
 /// Which block a network has. All stand in one record, which every transaction compares that adds or takes one away.
 extension Networks {
-    private static let choiceLength = 20
-    /// Blocks that are chosen from, in this order: of 4096 addresses each, and seldom used by others.
-    private static let choices: [AddressBlock] = {
-        let heads: [UInt32] = (83...127).map { 10 << 24 | $0 << 16 } + (20...31).map { 172 << 24 | $0 << 16 }
-        return heads.flatMap { head in
-            (0..<16).compactMap { AddressBlock(.v4(IPv4Address(bits: head | $0 << 12)), length: choiceLength) }
-        }
-    }()
-
     /// Reads the record of blocks; empty where there is none.
     func read(_ entry: StoreEntry?) throws -> BlocksRecord {
         guard let entry else { return BlocksRecord(networks: []) }
@@ -28,32 +19,31 @@ extension Networks {
 
     /// The spec that a request means, with blocks that no other network has.
     func choose(
-        _ request: NetworkRequest, for tenant: String, among blocks: BlocksRecord, avoiding routed: [AddressBlock]
-    ) throws(CoveyError) -> NetworkSpec {
+        _ request: NetworkRequest, for tenant: String, among blocks: BlocksRecord, avoiding routed: [AddressBlock],
+        from pool: AddressPool
+    ) async throws -> NetworkSpec {
         guard blocks.networks.count < Networks.limit else {
             throw CoveyError(
                 .exhausted, "the limit of \(Networks.limit) networks is reached",
                 remedy: "remove unused networks")
         }
+        let nodes: [AddressBlock] = pool.remoteRoutes.isEmpty ? [] : try await nodeAddresses()
         // What goes everywhere is no block that anything else is in.
-        let routed = routed.filter { $0.length > 0 } + request.formerBlocks
+        let routed: [AddressBlock] = routed.filter { $0.length > 0 } + request.formerBlocks + nodes
         // A copy has every offset of its original.
-        let length = request.formerBlocks.map(\.length).reduce(Networks.choiceLength, min)
-        let block =
-            request.block
-            ?? Networks.choices.lazy.compactMap { AddressBlock($0.address, length: length) }.first { choice in
-                !routed.contains { $0.overlaps(choice) } && !blocks.networks.contains { $0.block.overlaps(choice) }
-            }
-        guard let block else {
+        let longest: Int = request.formerBlocks.map(\.length).reduce(32, min)
+        let taken: [AddressBlock] = routed + blocks.networks.map(\.block)
+        guard let block = request.block ?? pool.freeBlock(longest: longest, avoiding: taken) else {
             throw CoveyError(
-                .exhausted, "all \(Networks.choices.count) default address blocks are in use or routed",
-                remedy: "choose one with --block, or remove unused networks")
+                .exhausted, "no address block is left for network \(request.name): all are in use or routed",
+                remedy: "set network.pool in the daemon's configuration, create the network with --block, "
+                    + "or remove unused networks")
         }
         let block6: AddressBlock? =
             switch request.block6 {
             case .none: nil
             case .block(let block6): block6
-            case .auto: freeBlock6(blocks, routed)
+            case .auto: freeBlock6(blocks, routed + pool.remoteRoutes.filter { $0.length >= 64 })
             }
         var spec = NetworkSpec(
             block: block, block6: block6, isolated: request.isolated, reachesHost: request.reachesHost,
@@ -63,7 +53,7 @@ extension Networks {
         try spec.check()
         for block in [block, block6].compactMap({ $0 }) {
             try refuse(block, overlapping: blocks, of: tenant, network: request.name)
-            if let route = routed.first(where: { $0.overlaps(block) }) {
+            if let route = routed.first(where: { $0.overlaps(block) }) ?? pool.route(conflictingWith: block) {
                 throw CoveyError(
                     .conflict, "block \(block) overlaps \(route), which this host routes elsewhere",
                     remedy: "choose another block, or omit --block to get a free one",
@@ -71,6 +61,12 @@ extension Networks {
             }
         }
         return spec
+    }
+
+    /// A network inside the route to another node must not hide that node.
+    private func nodeAddresses() async throws -> [AddressBlock] {
+        let nodes: [Node] = try await Nodes(core: core).list().items
+        return nodes.compactMap(\.status.address).compactMap { AddressBlock($0.ip.description) }
     }
 
     /// 40 random bits behind fd00::/8, and 16 for the subnet (RFC 4193).

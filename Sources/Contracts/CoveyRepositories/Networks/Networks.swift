@@ -25,17 +25,20 @@ package struct Networks: ResourceRepository {
     ///
     /// - Parameters:
     ///   - request: What is asked for.
-    ///   - routed: Blocks that the node routes elsewhere, which are not chosen and not taken.
+    ///   - routed: Blocks that it must not overlap, such as the node's own subnets.
+    ///   - pool: Where a block is chosen from.
     ///   - requestID: The caller's request id.
     /// - Throws: ``ErrorCode/invalid`` for a name or blocks that cannot be; ``ErrorCode/conflict`` where the name is
     ///   taken, a block overlaps another, or the request id was used for something else; ``ErrorCode/exhausted`` where
     ///   no block is left to choose, or there are too many networks.
     package func create(
-        _ tenant: Tenant, _ request: NetworkRequest, avoiding routed: [AddressBlock] = [], requestID: String
+        _ tenant: Tenant, _ request: NetworkRequest, avoiding routed: [AddressBlock] = [],
+        from pool: AddressPool = AddressPool(), requestID: String
     ) async throws -> Network {
         try Request.check(requestID)
         let digest = RecordCoding.digest([Array("create network".utf8), try RecordCoding.encode(request)])
-        return try await make(tenant, request, avoiding: routed, Request(id: requestID, digest: digest)) { _ in
+        let repeatable: Request = Request(id: requestID, digest: digest)
+        return try await make(tenant, request, avoiding: routed, from: pool, repeatable) { _ in
             throw table.nameTaken(request.name)
         }
     }
@@ -44,19 +47,21 @@ package struct Networks: ResourceRepository {
     /// for the first machine of a tenant.
     ///
     /// - Parameters:
-    ///   - routed: Blocks that the node routes elsewhere, which are not chosen.
+    ///   - routed: Blocks that it must not overlap, such as the node's own subnets.
+    ///   - pool: Where its block is chosen from.
     ///   - withIPv6: Whether a new one gets an IPv6 block.
     package func ensureDefault(
-        _ tenant: Tenant = .standard, avoiding routed: [AddressBlock], withIPv6: Bool = false
+        _ tenant: Tenant = .standard, avoiding routed: [AddressBlock], from pool: AddressPool = AddressPool(),
+        withIPv6: Bool = false
     ) async throws -> Network {
         let request = NetworkRequest(name: Networks.defaultName, block6: withIPv6 ? .auto : .none)
-        return try await make(tenant, request, avoiding: routed, nil) { try await table.load($0).resource }
+        return try await make(tenant, request, avoiding: routed, from: pool, nil) { try await table.load($0).resource }
     }
 
     /// What a network would be if it were created after others that are only planned. Errors: those of a creation.
     package func plan(
         _ tenant: Tenant, _ request: NetworkRequest, after planned: [String: NetworkSpec],
-        avoiding routed: [AddressBlock]
+        avoiding routed: [AddressBlock], from pool: AddressPool
     ) async throws -> NetworkSpec {
         try Self.check(name: request.name)
         let entries = try await core.store.get(all: [
@@ -71,7 +76,7 @@ package struct Networks: ResourceRepository {
                     network: core.ids.next(Network.self), tenant: "\(tenant)", name: name, block: spec.block,
                     block6: spec.block6))
         }
-        return try choose(request, for: "\(tenant)", among: blocks, avoiding: routed)
+        return try await choose(request, for: "\(tenant)", among: blocks, avoiding: routed, from: pool)
     }
 
     private static func check(name: String) throws(CoveyError) {
@@ -84,8 +89,8 @@ package struct Networks: ResourceRepository {
 
     /// - Parameter taken: What the result is where the name is taken, by the id of the network that has it.
     private func make(
-        _ tenant: Tenant, _ request: NetworkRequest, avoiding routed: [AddressBlock], _ repeatable: Request?,
-        taken: (NetworkID) async throws -> Network
+        _ tenant: Tenant, _ request: NetworkRequest, avoiding routed: [AddressBlock], from pool: AddressPool,
+        _ repeatable: Request?, taken: (NetworkID) async throws -> Network
     ) async throws -> Network {
         try Self.check(name: request.name)
         let metadata = Metadata(
@@ -109,7 +114,7 @@ package struct Networks: ResourceRepository {
                 return try await taken(id)
             }
             var blocks = try read(there[1])
-            let spec = try choose(request, for: metadata.tenant, among: blocks, avoiding: routed)
+            let spec = try await choose(request, for: metadata.tenant, among: blocks, avoiding: routed, from: pool)
             blocks.networks.append(
                 BlocksRecord.Entry(
                     network: metadata.id, tenant: metadata.tenant, name: metadata.name, block: spec.block,

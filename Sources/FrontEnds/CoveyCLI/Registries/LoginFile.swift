@@ -1,7 +1,7 @@
 internal import CoveyModel
 internal import CoveySystem
+internal import CoveyText
 internal import FoundationEssentials
-internal import Glibc
 
 /// A file of registry logins, as docker and podman keep them. Its calls block.
 ///
@@ -22,18 +22,18 @@ struct LoginFile: Sendable {
     /// Reads a file; one that is not there is empty. Errors: ``ErrorCode/corrupt``.
     init(_ path: String) throws {
         self.path = path
-        let bytes: [UInt8]
-        do throws(SystemError) { bytes = try readFile(path, limit: 4 << 20) } catch {
-            guard error.isErrno(ENOENT) || error.isErrno(ENOTDIR) else { throw error.coveyError }
+        let text: String
+        do throws(CoveyError) { text = try TextFile(path, limit: .mebibytes(4)).text } catch {
+            guard error.code == .notFound else { throw error }
             content = [:]
             return
         }
-        guard !bytes.allSatisfy({ $0 <= 32 }) else {
+        guard !text.allSatisfy(\.isWhitespace) else {
             content = [:]
             return
         }
         do {
-            content = try JSONDecoder().decode([String: JSONValue].self, from: Data(bytes))
+            content = try JSONDecoder().decode([String: JSONValue].self, from: Data(text.utf8))
         } catch {
             throw CoveyError(.corrupt, "\(path) cannot be read", remedy: "repair it, or move it away", cause: nil)
         }

@@ -15,9 +15,8 @@ struct RegistryLogins: Sendable {
     /// The files that are looked into, in this order. Source: containers-auth.json(5).
     var files: [String] {
         if let named = value("REGISTRY_AUTH_FILE") { return [named] }
-        var files: [String] = []
-        if let runtime = value("XDG_RUNTIME_DIR") { files.append("\(runtime)/containers/auth.json") }
-        files.append("/run/containers/\(getuid())/auth.json")
+        let runtime: String = value("XDG_RUNTIME_DIR").map { "\($0)/containers" } ?? "/run/containers/\(getuid())"
+        var files: [String] = ["\(runtime)/auth.json"]
         if let home = value("HOME") {
             files.append("\(value("XDG_CONFIG_HOME") ?? "\(home)/.config")/containers/auth.json")
         }
@@ -43,12 +42,19 @@ struct RegistryLogins: Sendable {
 
     private func value(_ name: String) -> String? { environment(name).flatMap { $0.isEmpty ? nil : $0 } }
 
+    /// Nil for a default file that this user may not open: root's Podman creates `/run/containers` with mode 0700.
+    private func readable(_ path: String) throws -> LoginFile? {
+        do { return try LoginFile(path) } catch let error as CoveyError
+            where error.code == .denied && value("REGISTRY_AUTH_FILE") == nil
+        { return nil }
+    }
+
     /// The credentials for an image; nil for none. Errors: a file that cannot be read, a helper that fails.
     func credentials(for reference: ImageReference) async throws -> RegistryCredentials? {
         let files = files
         let entry = try await pool.run { () throws -> LoginFile.Entry? in
             for file in files {
-                if let entry = try LoginFile(file).entry(reference.registry, reference.repository) { return entry }
+                if let entry = try readable(file)?.entry(reference.registry, reference.repository) { return entry }
             }
             return nil
         }
@@ -76,8 +82,7 @@ struct RegistryLogins: Sendable {
         return try await pool.run { () throws -> Bool in
             var found = false
             for path in files where fileExists(path) {
-                var file = try LoginFile(path)
-                guard file.remove(registry) else { continue }
+                guard var file = try readable(path), file.remove(registry) else { continue }
                 try file.write()
                 found = true
             }

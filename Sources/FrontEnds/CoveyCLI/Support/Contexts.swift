@@ -2,6 +2,7 @@ internal import CoveyClient
 internal import CoveyModel
 internal import CoveyPKI
 internal import CoveySystem
+internal import CoveyText
 internal import FoundationEssentials
 
 /// The clusters that a user has logged in to: `~/.config/covey/contexts.json`, which only that user can read.
@@ -74,7 +75,7 @@ struct Contexts: Codable, Sendable {
     /// The hash of a CA that is given as a PEM file, or as that hash.
     static func hash(ofCA text: String) throws -> String {
         if text.utf8.count == 64, text.allSatisfy(\.isHexDigit) { return text.lowercased() }
-        return try PeerCertificate(pem: try readText(text)).hash
+        return try PeerCertificate(pem: try TextFile(text).text).hash
     }
 
     /// Without the line end that a file gives it; nil if it is empty.

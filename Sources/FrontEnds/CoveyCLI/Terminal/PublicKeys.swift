@@ -1,21 +1,18 @@
 internal import CoveyModel
-internal import CoveySystem
-internal import Glibc
+internal import CoveyText
 
 /// Files of ssh's public keys.
 enum PublicKeys {
-    private static let limit = 1 << 20
-
     /// The keys of a file, a line each. Errors: ``ErrorCode/notFound``, ``ErrorCode/invalid`` for a private key.
     static func read(_ path: String) throws(CoveyError) -> [String] {
-        let bytes: [UInt8]
-        do throws(SystemError) { bytes = try readFile(path, limit: limit) } catch {
-            guard error.isErrno(ENOENT) else { throw error.coveyError }
+        let text: String
+        do throws(CoveyError) { text = try TextFile(path).text } catch {
+            guard error.code == .notFound else { throw error }
             throw CoveyError(
                 .notFound, "file \(path) does not exist",
                 remedy: "specify a public key file, such as ~/.ssh/id_ed25519.pub")
         }
-        let lines = String(decoding: bytes, as: UTF8.self).split(whereSeparator: \.isNewline).map { String($0) }
+        let lines = text.split(whereSeparator: \.isNewline).map { String($0) }
         // Of OpenSSH, PEM and PuTTY.
         let isPrivate = lines.contains { $0.hasPrefix("-----BEGIN") || $0.hasPrefix("PuTTY-User-Key-File") }
         guard !isPrivate else {

@@ -26,7 +26,7 @@ package struct NetworkService: Covey_V1_Networks.SimpleServiceProtocol, APIServi
         let facts = try await check(wish, in: Tenant(named: request.tenant))
         return Covey_V1_Network(
             try await context.repositories.networks.create(
-                try Tenant(named: request.tenant), wish, avoiding: facts.routed,
+                try Tenant(named: request.tenant), wish, avoiding: facts.routed, from: facts.pool,
                 requestID: context.requestID(request.requestID)))
     }
 

@@ -60,6 +60,10 @@ final class FramedTransport: ServerTransport {
     }
 
     private static let heartbeatInterval = Duration.seconds(15)
+    /// An unfinished frame is given up at the fifth heartbeat, after 60 to 75 s.
+    private static let framePatience: Int = 5
+    /// The bytes of unfinished frames for each user.
+    private static let frameBudget: Int = 128 << 20
     /// How long after the shutdown a caller may take to read its last frames.
     private static let closingLimit = Duration.seconds(10)
 
@@ -69,6 +73,7 @@ final class FramedTransport: ServerTransport {
     private let accepted = AsyncStream<Accepted>.makeStream()
     private let stopping = Latch()
     private let open = Mutex<[Int32: Open]>([:])
+    private let budgets: Mutex<[UInt32: FrameBudget]> = Mutex([:])
 
     init(reactor: Reactor, largestMessage: Int) {
         self.reactor = reactor
@@ -115,8 +120,9 @@ final class FramedTransport: ServerTransport {
         accepted.verdict.succeed(first != nil && !isFramed)
         guard isFramed else { return }
         defer { connection.abort(with: CancellationError()) }
-        guard let peer = UnixPeer(socket: accepted.socket.raw), let groups = peer.groups,
-            (try? await connection.greet()) == true, case .method(let name)? = try? await connection.read()
+        guard let peer = UnixPeer(socket: accepted.socket.raw), let groups = peer.groups else { return }
+        connection.limit(by: budget(of: peer.uid))
+        guard (try? await connection.greet()) == true, case .method(let name)? = try? await connection.read()
         else { return }
         open.withLock { $0[key]?.isCalling = true }
         let rights = HostRights(uid: peer.uid, gid: peer.gid, groups: groups)
@@ -132,6 +138,14 @@ final class FramedTransport: ServerTransport {
                         descriptor: descriptor, remotePeer: "unix:", localPeer: "", cancellation: cancellation))
                 group.cancelAll()
             }
+        }
+    }
+
+    private func budget(of user: UInt32) -> FrameBudget {
+        budgets.withLock { budgets in
+            let budget: FrameBudget = budgets[user] ?? FrameBudget(bytes: Self.frameBudget)
+            budgets[user] = budget
+            return budget
         }
     }
 
@@ -152,8 +166,9 @@ final class FramedTransport: ServerTransport {
             while true {
                 // Heartbeats are periodic.
                 try await Task.sleep(for: Self.heartbeatInterval)
-                for entry in open.withLock({ Array($0.values) }) where entry.isCalling {
-                    entry.connection.sendHeartbeat()
+                for entry in open.withLock({ Array($0.values) }) {
+                    entry.connection.checkProgress(patience: Self.framePatience)
+                    if entry.isCalling { entry.connection.sendHeartbeat() }
                 }
             }
         } or: { [stopping] in

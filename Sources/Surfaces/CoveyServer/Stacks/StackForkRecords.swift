@@ -30,8 +30,9 @@ struct StackForkRecords {
     private mutating func add(_ network: Network) async throws {
         // A member on two networks must not find the block of one among the former blocks of the other.
         let former = plan.original.networks.flatMap(\.spec.formerBlocks)
+        let facts: NetworkHostFacts = try await context.networks()
         let copy = try await repositories.networks.create(
-            plan.tenant, plan.request(copying: network), avoiding: try await context.networks().routed + former,
+            plan.tenant, plan.request(copying: network), avoiding: facts.routed + former, from: facts.pool,
             requestID: context.requestID(""))
         networks[network.metadata.id] = (network.spec, copy)
     }

@@ -81,7 +81,7 @@ struct StackPreflight {
         let wish = try NetworkRequest(call)
         let facts = try await NetworkService(context: context).check(wish, in: tenant)
         networks[wish.name] = try await repositories.networks.plan(
-            tenant, wish, after: networks, avoiding: facts.routed)
+            tenant, wish, after: networks, avoiding: facts.routed, from: facts.pool)
         amounts.add([.networks: 1])
     }
 

@@ -6,7 +6,7 @@ internal import FoundationEssentials
 
 /// What a run was begun with: whoever goes on with its memory needs the same devices.
 package struct RunRecord: Hashable, Codable, Sendable {
-    /// The record's format.
+    /// The record's format: 2 if its tuning limits address bits, so that a release that would ignore that refuses it.
     package var version = 1
     /// The run.
     package var runGeneration: Int64
@@ -113,10 +113,10 @@ package struct RunRecord: Hashable, Codable, Sendable {
         } catch {
             throw CoveyError(.corrupt, "\(path) cannot be read: \(error)")
         }
-        guard record.version == 1 else {
+        guard (1...2).contains(record.version) else {
             throw CoveyError(
                 .unsupported,
-                "\(path) has format version \(record.version), which is newer than the supported version 1")
+                "\(path) has format version \(record.version), which is newer than the supported version 2")
         }
         return record
     }

@@ -3,6 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 internal import CoveyPKI
 internal import CoveySystem
+internal import CoveyText
 
 /// `covey token`.
 struct APITokenCommand: AsyncParsableCommand {
@@ -49,7 +50,7 @@ private struct APITokenCreateCommand: Verb {
 
     func perform() async throws -> Int32 {
         // The file may hold the key too, which stays here.
-        let certificate = try cert.map { try PeerCertificate(pem: try readText($0)).pem }
+        let certificate = try cert.map { try PeerCertificate(pem: try TextFile($0).text).pem }
         let (token, secret, notices) = try await global.connect {
             try await $0.access.createToken(
                 name, role: role, allTenants: allTenants, ttl: ttl?.duration, certificate: certificate)

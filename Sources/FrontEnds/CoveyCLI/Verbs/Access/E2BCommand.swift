@@ -7,6 +7,14 @@ struct E2BCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "e2b", abstract: "Use the E2B SDK with Covey.", discussion: "Example: covey e2b env",
         subcommands: [E2BEnvCommand.self])
+
+    /// Each open command takes a connection, so the limits of 200 in the Python and JavaScript SDKs are raised.
+    static func variables(url: String, key: String) -> [String: String] {
+        [
+            "E2B_API_URL": url, "E2B_SANDBOX_URL": url, "E2B_API_KEY": key, "E2B_MAX_CONNECTIONS": "65536",
+            "E2B_ENVD_RPC_CONNECTIONS": "65536",
+        ]
+    }
 }
 
 private struct E2BEnvCommand: ClientVerb {
@@ -37,10 +45,7 @@ private struct E2BEnvCommand: ClientVerb {
         let lifetime = ttl?.duration ?? .seconds(30 * 86400)
         let url = try await client.access.listenerURL(for: lifetime)
         let key = try await token(client, lifetime).e2bKey
-        // Each open command takes a connection. At the SDK's own limit of 200, its control calls would wait too.
-        var variables = [
-            "E2B_API_URL": url, "E2B_SANDBOX_URL": url, "E2B_API_KEY": key, "E2B_MAX_CONNECTIONS": "65536",
-        ]
+        var variables: [String: String] = E2BCommand.variables(url: url, key: key)
         if let caBundle {
             let authority = try await client.access.authority().certificate
             let path = try await BlockingPool().run { @Sendable in try CABundle.write(adding: authority, to: caBundle) }

@@ -2,6 +2,7 @@ internal import ArgumentParser
 internal import CoveyClient
 internal import CoveyModel
 internal import CoveySystem
+internal import CoveyText
 
 /// `covey backup store`.
 struct BackupStoreCommand: AsyncParsableCommand {
@@ -63,15 +64,8 @@ private struct BackupStoreAddCommand: ClientVerb {
 
     private static func read(_ path: String?) async throws -> String {
         guard let path else { return "" }
-        let bytes = try await BlockingPool().run {
-            do { return try readInput(path, limit: 1 << 20) } catch {
-                throw CoveyError(.invalid, "cannot read \(path)", remedy: "pass the path of a file", cause: error)
-            }
-        }
-        guard let text = String(validating: bytes, as: UTF8.self) else {
-            throw CoveyError(.invalid, "\(path) is not UTF-8 text", remedy: "save it as UTF-8")
-        }
-        return text
+        // A password must stay as it is, with any line endings inside it.
+        return try await BlockingPool().run { try TextFile(input: path).verbatim }
     }
 }
 

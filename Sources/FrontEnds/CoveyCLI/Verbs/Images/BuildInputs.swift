@@ -2,6 +2,7 @@ internal import ArgumentParser
 internal import CoveyArchive
 internal import CoveyModel
 internal import CoveySystem
+internal import CoveyText
 
 /// What `covey build` sends to the builder.
 struct BuildInputs: Sendable {
@@ -19,14 +20,13 @@ struct BuildInputs: Sendable {
         }
         let path = given ?? "\(directory)/Dockerfile"
         let text = try Self.read(path, remedy: "name the Dockerfile with -f FILE")
-        let rules = try ["\(path).dockerignore", "\(directory)/.dockerignore"].first(where: fileExists).map {
-            try Self.read($0)
+        let rules: String? = try ["\(path).dockerignore", "\(directory)/.dockerignore"].first(where: fileExists).map {
+            try TextFile($0, limit: ByteCount(Int64(Self.largestFile))).text
         }
         dockerfile = String(decoding: text, as: UTF8.self)
-        context = try TarStream(
-            folder: directory, excluding: IgnoreRules(String(decoding: rules ?? [], as: UTF8.self)).excludes)
+        context = try TarStream(folder: directory, excluding: IgnoreRules(rules ?? "").excludes)
         files = ["Dockerfile": text]
-        files["Dockerfile.dockerignore"] = rules
+        files["Dockerfile.dockerignore"] = rules.map { Array($0.utf8) }
         for (index, secret) in secrets.enumerated() {
             if let path = secret.path {
                 files["secret-\(index)"] = try Self.read(path, remedy: "check src= of secret \(secret.id)")

@@ -5,7 +5,7 @@ struct IgnoreRules: Sendable {
     private var rules: [(parts: [String], isException: Bool)] = []
 
     init(_ text: String) {
-        for line in text.trimmingPrefix("\u{FEFF}").split(whereSeparator: \.isNewline) where line.first != "#" {
+        for line in text.split(whereSeparator: \.isNewline) where line.first != "#" {
             var rule = line.drop(while: \.isWhitespace)
             while rule.last?.isWhitespace == true { rule.removeLast() }
             let isException = rule.first == "!"

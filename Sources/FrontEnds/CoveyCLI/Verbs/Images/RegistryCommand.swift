@@ -2,7 +2,7 @@ internal import ArgumentParser
 internal import CoveyClient
 internal import CoveyModel
 internal import CoveySystem
-internal import Glibc
+internal import CoveyText
 
 /// `covey registry`.
 struct RegistryCommand: AsyncParsableCommand {
@@ -61,13 +61,8 @@ private struct RegistryLoginCommand: Verb {
     }
 
     private func firstLine() throws -> String? {
-        var bytes: [UInt8] = []
-        while bytes.count < 1 << 16, let part = try readSome(STDIN_FILENO), !part.isEmpty { bytes += part }
-        return bytes.split(separator: 10, omittingEmptySubsequences: false).first.map {
-            var line = String(decoding: $0, as: UTF8.self)
-            if line.hasSuffix("\r") { line.removeLast() }
-            return line
-        }
+        let text: String = try TextFile(input: "-").text
+        return String(text.prefix { $0 != "\n" })
     }
 }
 

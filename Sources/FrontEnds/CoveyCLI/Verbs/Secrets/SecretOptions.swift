@@ -1,7 +1,7 @@
 internal import ArgumentParser
 internal import CoveyModel
 internal import CoveySystem
-internal import Glibc
+internal import CoveyText
 
 /// The options that give a VM secrets.
 struct SecretOptions: ParsableArguments, Sendable {
@@ -24,10 +24,10 @@ extension SecretValue {
     static func fromStandardInput() async throws -> SecretValue {
         try await BlockingPool().run {
             if let typed = try Prompt.ask("Value: ", hidden: true) { return SecretValue(typed) }
-            var bytes: [UInt8] = []
-            while bytes.count <= Secret.largestValue + 2, let byte = UInt8(exactly: getchar()) { bytes.append(byte) }
-            guard var text = String(validating: bytes, as: UTF8.self) else {
-                throw CoveyError(.invalid, "the secret's value is not UTF-8 text", remedy: "encode it with base64")
+            var text: String
+            do throws(CoveyError) { text = try TextFile(input: "-").verbatim } catch {
+                throw CoveyError(
+                    error.code, error.message, remedy: "pass UTF-8 text, and encode binary data with base64")
             }
             if text.last?.isNewline == true, !text.dropLast().contains(where: \.isNewline) { text.removeLast() }
             return SecretValue(text)

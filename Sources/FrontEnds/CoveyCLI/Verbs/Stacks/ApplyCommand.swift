@@ -2,8 +2,8 @@ internal import ArgumentParser
 internal import CoveyModel
 internal import CoveyStacks
 internal import CoveySystem
+internal import CoveyText
 internal import FoundationEssentials
-internal import Glibc
 
 /// `covey apply`.
 struct ApplyCommand: Verb {
@@ -91,15 +91,12 @@ struct ApplyCommand: Verb {
     }
 
     private static func text(of file: String) async throws -> String {
-        let bytes = try await BlockingPool("covey-stack").run { () throws -> [UInt8] in
-            do {
-                return try readInput(file, limit: 4 << 20)
-            } catch let error as SystemError where error.isErrno(ENOENT) {
-                throw CoveyError(
-                    .notFound, "file \(file) does not exist", remedy: "specify a stack file, or - for standard input")
-            }
+        do {
+            return try await BlockingPool("covey-stack").run { try TextFile(input: file, limit: .mebibytes(4)).text }
+        } catch var error as CoveyError where error.code == .notFound {
+            error.remedy = "specify a stack file, or - for standard input"
+            throw error
         }
-        return try InputText.decode(bytes, path: file)
     }
 }
 

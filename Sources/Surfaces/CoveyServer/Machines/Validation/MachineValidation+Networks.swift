@@ -87,7 +87,8 @@ extension MachineResolution {
     private func defaultNetwork(_ tenant: Tenant, _ facts: NetworkHostFacts) async throws -> Network? {
         let networks = context.repositories.networks
         guard dryRun else {
-            return try await networks.ensureDefault(tenant, avoiding: facts.routed, withIPv6: facts.hasIPv6)
+            return try await networks.ensureDefault(
+                tenant, avoiding: facts.routed, from: facts.pool, withIPv6: facts.hasIPv6)
         }
         do { return try await networks.get(tenant, Networks.defaultName) } catch let error as CoveyError
             where error.code == .notFound

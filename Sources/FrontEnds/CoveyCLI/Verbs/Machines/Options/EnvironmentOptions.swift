@@ -1,6 +1,7 @@
 internal import ArgumentParser
 internal import CoveyModel
 internal import CoveySystem
+internal import CoveyText
 internal import Glibc
 
 /// `--env` and `--env-file`.
@@ -48,21 +49,15 @@ struct EnvironmentEntry: ExpressibleByArgument, Hashable, Sendable {
     }
 
     static func read(file path: String) throws -> [EnvironmentEntry] {
-        let bytes: [UInt8]
-        do throws(SystemError) { bytes = try readFile(path, limit: 1 << 20) } catch {
-            throw CoveyError(
-                error.isErrno(ENOENT) ? .notFound : .invalid, "cannot read the env file: \(error.coveyError.message)",
-                remedy: "check that \(path) is a readable file of NAME=VALUE lines, at most 1 MiB")
-        }
-        return try parse(bytes, path: path)
+        try parse(try TextFile(path), path: path)
     }
 
     /// Parses Docker's format: one entry a line, `#` comments, and values taken literally, including any quotes.
     ///
     /// Errors name the line but never quote it, because it may hold a secret.
-    static func parse(_ bytes: [UInt8], path: String) throws -> [EnvironmentEntry] {
+    static func parse(_ file: TextFile, path: String) throws -> [EnvironmentEntry] {
         var entries: [EnvironmentEntry] = []
-        let lines = try InputText.decode(bytes, path: path).split(separator: "\n", omittingEmptySubsequences: false)
+        let lines = file.text.split(separator: "\n", omittingEmptySubsequences: false)
         for (index, raw) in lines.enumerated() {
             let line = String(raw.drop { $0.isWhitespace || $0 == "\u{FEFF}" })
             if line.isEmpty || line.hasPrefix("#") { continue }
