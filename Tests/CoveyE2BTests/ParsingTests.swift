@@ -97,6 +97,9 @@ struct ParsingTests {
             ("iam", #"{"iam": {"tokens": {"a": 1}}}"#), ("later", #"{"later": false}"#),
             ("timeout", #"{"timeout": -1}"#),
             ("egressProxy", #"{"network": {"egressProxy": {"address": "x"}}}"#),
+            ("dnsServers", #"{"network": {"dnsServers": ["192.0.2.1"]}}"#),
+            ("exposeLocalhostPorts", #"{"network": {"exposeLocalhostPorts": false}}"#),
+            ("pausedRetentionSeconds", #"{"pausedRetentionSeconds": 3600}"#),
             ("maskRequestHost", #"{"network": {"maskRequestHost": "a\r\nB: c"}}"#),
         ])
     func refused(name: String, json: String) {
@@ -116,6 +119,42 @@ struct ParsingTests {
             try policy(#"{"denyOut": ["192.0.2.0/24"], "allowOut": ["192.0.2.1"]}"#)
                 == "open,!192.0.2.0/24,192.0.2.1/32")
         #expect(throws: CoveyError.self) { try policy(#"{"denyOut": ["192.0.2.1"], "allowOut": ["example.com"]}"#) }
+    }
+
+    @Test("a sandbox from a snapshot gets the egress that its request states, and inherits it otherwise")
+    func egressOverSnapshot() throws {
+        var snapshot = MachineSpec(image: "dev")
+        snapshot.egress = .closed
+        func egress(_ json: String, sendsDefaults: Bool = false) throws -> String? {
+            try NetworkRules.claim(fields(json), over: snapshot, sendsDefaults: sendsDefaults).egress?.description
+        }
+        #expect(try egress("{}") == nil)
+        #expect(try egress(#"{"allow_internet_access": true}"#) == "open")
+        #expect(try egress(#"{"allow_internet_access": true}"#, sendsDefaults: true) == nil)
+        #expect(try egress(#"{"allow_internet_access": false}"#, sendsDefaults: true) == "closed")
+        #expect(try egress(#"{"network": {"denyOut": []}}"#) == "open")
+        #expect(try egress(#"{"network": {"denyOut": ["0.0.0.0/0"], "allowOut": ["a.example"]}}"#) == "a.example")
+        #expect(
+            try egress(#"{"network": {"denyOut": ["0.0.0.0/0", "::/0"], "allowOut": ["0.0.0.0/0"]}}"#)
+                == "open,!::/0,0.0.0.0/0")
+        #expect(throws: CoveyError.self) { try egress(#"{"network": {"allowOut": ["a.example"]}}"#) }
+    }
+
+    @Test("a sandbox from a snapshot gets the secrets that its rules name, and inherits them without rules")
+    func secretsOverSnapshot() throws {
+        var snapshot = MachineSpec(image: "dev")
+        var given = SecretChange(added: [try #require(SecretUse("TOKEN=github"))])
+        given.headers = [HeaderRule(host: try HostPattern(checking: "a.example"), name: "Key", value: "${secrets.key}")]
+        given.apply(to: &snapshot)
+        func secrets(_ json: String) throws -> [String] {
+            var spec = snapshot
+            try NetworkRules.claim(fields(json), over: snapshot, sendsDefaults: false).secrets.apply(to: &spec)
+            return spec.secretNames
+        }
+        #expect(try secrets("{}") == ["github", "key"])
+        #expect(try secrets(#"{"network": {"rules": {}}}"#) == [])
+        let rule = #"{"b.example": [{"transform": {"headers": {"Key": "${e2b.secrets.own}"}}}]}"#
+        #expect(try secrets("{\"network\": {\"rules\": \(rule)}}") == ["own"])
     }
 
     @Test("only a sandbox's host name is taken from the console")

@@ -142,6 +142,26 @@ import Testing
         }
     }
 
+    @Test("one tenant's output does not evict another's")
+    func shares() async throws {
+        try await Rig.with { rig in
+            let outputs = try rig.start().taskOutputs
+            var files: [String] = []
+            for (index, tenant) in ["quiet", "busy", "busy"].enumerated() {
+                let spec = TaskSpec(program: Program(arguments: ["true"]), machine: MachineSpec(image: "busybox"))
+                let task = try await rig.repositories.tasks.create(
+                    try Tenant(tenant), name: "t\(index)", spec: spec, requestID: "t\(index)")
+                let directory = outputs.directory(task.metadata.id, 1)
+                try makeFolder("\(directory)/log")
+                try writeFileAtomically("\(directory)/0.tar", [UInt8](repeating: 1, count: 1 << 20))
+                files.append("\(directory)/0.tar")
+            }
+            try await outputs.sweep(limit: .kibibytes(1536))
+            #expect(fileExists(files[0]))
+            #expect(files.dropFirst().filter { fileExists($0) }.count == 1)
+        }
+    }
+
     @Test("on a full disk the output of a removed task goes without waiting for the next sweep")
     func fullDisk() async throws {
         try await with { rig in

@@ -79,6 +79,41 @@ import Testing
         #expect(try await log.entries(filter).map(\.subject) == ["uid:7\n\u{1B}"])
     }
 
+    @Test("a busy tenant evicts only its own entries, also with denied calls into another", arguments: [false, true])
+    func shares(isDenied: Bool) async throws {
+        let directory = Directory()
+        defer { try? removeTree(directory.path) }
+        let log = try directory.open()
+        var quiet = AuditEntry(time: Self.now, subject: "token:quiet/a", source: "x", method: "A/B", result: "ok")
+        quiet.tenant = "quiet"
+        for _ in 0..<3 { await log.record(quiet) }
+        var busy = quiet
+        busy.subject = "token:busy/a"
+        if isDenied {
+            busy.result = ErrorCode.denied.rawValue
+            busy.callerTenant = "busy"
+        } else {
+            busy.tenant = "busy"
+        }
+        for _ in 0..<100 { await log.record(busy) }
+
+        var filter = AuditFilter()
+        filter.tenant = "quiet"
+        #expect(try await log.entries(filter).filter { $0.subject == quiet.subject }.map(\.sequence) == [1, 2, 3])
+        filter.tenant = "busy"
+        #expect(try await log.entries(filter).count < 50)
+        #expect(try await log.verify().problems == [])
+
+        let shares = directory.files.shares
+        let names = try shares.list().filter { $0.hasPrefix("quiet.") }
+        let name = try #require(names.first)
+        let path = "\(shares.directory)/\(name)"
+        try writeFileAtomically(path, [])
+        #expect(try await log.verify().problems == ["\(path) was modified"])
+        try removeFile(path)
+        #expect(try await log.verify().problems.count == 1)
+    }
+
     @Test(
         "damage is found, also after a restart and further entries",
         arguments: [

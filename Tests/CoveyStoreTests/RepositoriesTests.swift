@@ -277,13 +277,19 @@ struct RepositoriesTests {
         #expect(try await operations.get(young).status.state == .succeeded)
         #expect(try await operations.list().items.count == 2, "the creation is not finished")
         #expect(try await fixture.store.keys("request/").count == 2)
+        let foreign = try await fixture.machines.create(
+            try Tenant("quiet"), name: "web", spec: MachineSpec(image: "debian"), node: fixture.node, requestID: "quiet"
+        ).operation.metadata.id
+        try await operations.updateStatus(foreign) { $0.state = .succeeded }
         for index in 0..<(Operations.bound + 40) {
             let next = try await start("many \(index)")
             try await operations.updateStatus(next) { $0.state = .succeeded }
         }
         #expect(try await operations.prune().removed == 41)
         #expect(await code { _ = try await operations.get(young) } == .notFound)
-        #expect(try await operations.list().items.count == Operations.bound + 1)
+        #expect(try await operations.get(foreign).status.state == .succeeded, "each tenant has its own bound")
+        #expect(
+            try await operations.list().items.filter { $0.metadata.tenant == "default" }.count == Operations.bound + 1)
     }
 
     @Test("a node is registered, changed and listed")

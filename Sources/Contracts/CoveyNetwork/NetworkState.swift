@@ -35,6 +35,8 @@ package struct HostedNetwork: Hashable, Sendable {
     package var spec: NetworkSpec
     /// What its tenant may reach, whatever the egress policy says; nil is everything.
     package var reach: AddressPolicy?
+    /// Whether its interfaces can have a ``HostedInterface/peerPolicy``.
+    package var filtersPeers: Bool = false
 
     /// Makes one.
     package init(id: NetworkID, tenant: String, name: String, spec: NetworkSpec) {
@@ -81,6 +83,8 @@ package struct HostedInterface: Hashable, Sendable {
     package var owner: UInt32
     /// What it reaches outside; nil is what its network says.
     package var egress: EgressPolicy?
+    /// Which other VMs it may connect to, in address rules; nil is all that its network reaches.
+    package var peerPolicy: EgressPolicy?
     /// Ports of the host that lead to it.
     package var ports: [PublishedPort]
     /// What it may send in a second.

@@ -101,6 +101,8 @@ struct RemoteAccessTests {
                     ).code == 0)
                 #expect(try await covey("ps", "-q").lines == ["py"])
                 #expect(try await covey("rm", "-f", "py").code == 6)
+                let export = try await covey("export")
+                #expect(export.code == 6 && export.text.isEmpty && export.error.contains("vm:use"), "\(export)")
 
                 try await eventually("the issuer listens") {
                     try readText("\(folder)/issuer.log").contains("listening")

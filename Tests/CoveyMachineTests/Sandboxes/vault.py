@@ -261,6 +261,25 @@ class Sandboxes(Case):
             with Sandbox.create(template, network={"rules": rules}) as box:
                 self.assertEqual(box.commands.run(CALL_SERVER, timeout=180).stdout.strip(), expected)
 
+    def test_a_request_replaces_the_rules_of_its_snapshot(self):
+        expected = self.secret()
+        rules = {"api.example": [{"transform": {"headers": {"Authorization": "Bearer " + Secret.fill("key")}}}]}
+        with Sandbox.create(network={"allow_out": ["api.example"], "deny_out": ["0.0.0.0/0"], "rules": rules}) as seed:
+            seed.create_snapshot(name="keyed")
+        self.addCleanup(covey, "snapshot", "rm", "--purge", "keyed")
+        covey("pool", "create", "keyed-pool", "--from", "keyed", "--size", "1")
+        self.addCleanup(covey, "pool", "rm", "keyed-pool")
+
+        def seen(box):
+            reaches = sh("curl -so /dev/null 203.0.113.2; echo $?", box.sandbox_id) == "0"
+            return sh("curl -sS -m 120 https://api.example/", box.sandbox_id), reaches
+
+        with Sandbox.create("keyed") as box:
+            self.assertEqual(seen(box), (expected, False))
+        for template in ("keyed", "keyed-pool"):
+            with Sandbox.create(template, allow_internet_access=True, network={"rules": {}}) as box:
+                self.assertEqual(seen(box), (digest(""), True))
+
     def test_denied_addresses(self):
         network = {"deny_out": ["203.0.113.0/24"], "allow_out": ["203.0.113.2"]}
         box = self.keep(Sandbox.create(network=network))
@@ -315,3 +334,4 @@ class Sandboxes(Case):
         self.addCleanup(covey, "rm", "-f", "work")
         covey("workspace", "open", *options, directory)
         self.assertEqual(sh(ASK, "work"), expected)
+        self.assertTrue(json.loads(covey("vm", "inspect", "work", "-o", "json"))["spec"]["runtime"]["isolated"])

@@ -113,6 +113,24 @@ extension FirewallPlan {
         ]
     }
 
+    private func peers(of machine: Machine) -> [FirewallElement] {
+        let interface: HostedInterface = machine.interface
+        guard machine.filtersPeers, !interface.isIsolated else { return [] }
+        let chain: FirewallElement.Value = .goto(
+            chain: PeerRules.chain(of: interface.peerPolicy, on: interface.network))
+        var elements: [FirewallElement] = [
+            FirewallElement(family: .bridged, set: "peers", key: [.interface(machine.tap)], value: chain)
+        ]
+        for address in addresses(machine) where interface.peerPolicy != nil {
+            let version: String = address.isVersion6 ? "6" : "4"
+            elements += [
+                FirewallElement(family: .bridged, set: "guarded" + version, key: [.address(address)]),
+                FirewallElement(family: .routed, set: "peers" + version, key: [.address(address)], value: chain),
+            ]
+        }
+        return elements
+    }
+
     /// An interface's elements, except those of published ports and rate limits.
     func elements(of machine: Machine) -> [FirewallElement] {
         let interface = machine.interface
@@ -137,6 +155,7 @@ extension FirewallPlan {
         }
         if interface.isWatched { own.append((Senders.watchedSet, .mac(interface.mac))) }
         elements += isolation(of: machine) + hostAccess(of: machine) + diversion(of: machine)
+        elements += peers(of: machine)
         elements += own.map { FirewallElement(family: .bridged, set: $0, key: [tap, $1]) }
         elements.append(
             FirewallElement(family: .bridged, set: "forgers", key: [tap], value: .counter(machine.counter(.bridged))))

@@ -17,6 +17,8 @@ struct FirewallPlan: Hashable, Sendable {
         var policy: FirewallPolicy
         /// See ``NetworkSpec/formerAddresses(of:)``.
         var formerAddresses: [IPAddress] = []
+        /// See ``HostedNetwork/filtersPeers``.
+        var filtersPeers: Bool = false
     }
 
     /// A published port that leads to a machine.
@@ -69,7 +71,7 @@ struct FirewallPlan: Hashable, Sendable {
             Machine(
                 tap: tap, number: number, interface: interface, bridge: names.bridge(network.id),
                 policy: FirewallPolicy(interface.egress ?? network.spec.egress, proxiedPorts: interface.proxiedPorts),
-                formerAddresses: interface.formerAddresses(on: network.spec)))
+                formerAddresses: interface.formerAddresses(on: network.spec), filtersPeers: network.filtersPeers))
     }
 
     /// The addresses of a machine that are carried.
@@ -98,6 +100,9 @@ struct FirewallPlan: Hashable, Sendable {
             if let chain = machine.policy.divertChain { all[chain] = machine.policy }
         }
     }
+
+    /// The chains of all ``PeerRules``.
+    var peerChains: [String] { PeerRules.all(self).flatMap(\.frameChains) }
 
     /// All shapes of openings that a policy has.
     var shapes: [OpeningShape] { Set(ruled.flatMap(\.shapes)).sorted { $0.name < $1.name } }

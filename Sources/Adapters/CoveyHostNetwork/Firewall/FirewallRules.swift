@@ -9,7 +9,8 @@ enum FirewallRules {
         let ours = "\"\(plan.names.bridgePrefix)*\""
         let clusterPorts = ClusterPortRules(plan)
         let proxy = ProxyRules(plan: plan, ours: ours)
-        let translated = clusterPorts.chains + ports() + translation(ours, clusterPorts) + proxy.chains
+        var translated = clusterPorts.chains + ports() + translation(ours, clusterPorts) + proxy.chains
+        translated += PeerRules.routed(plan, ours)
         return forwarding(ours) + policies(plan, ours) + toHost(ours) + translated
             + unforwarded(plan) + restrictions(plan, ours) + formerBlocks(plan)
             + (plan.nodes.map { cluster($0, ours) } ?? [])
@@ -111,6 +112,7 @@ enum FirewallRules {
         [
             // Before connections are tracked: replies to loopback are still addressed to the gateway here.
             "chain before {", "type filter hook prerouting priority raw; policy accept;",
+            "iifname \(ours) meta mark \(PeerRules.mark) goto deny",
             "iifname \(ours) ip daddr 127.0.0.0/8 drop",
             "iifname \(ours) ip saddr 127.0.0.0/8 drop",
             "iifname != \"lo\" iifname != \(ours) ip saddr @blocks4 drop",
@@ -132,6 +134,8 @@ enum FirewallRules {
             "ct state invalid drop",
             "oifname \(ours) jump between",
             "ct state established,related accept",
+            "oifname \(ours) ip saddr vmap @peers4",
+            "oifname \(ours) ip6 saddr vmap @peers6",
             "iifname . ip saddr vmap @egress4",
             "iifname . ip6 saddr vmap @egress6",
             "goto deny",

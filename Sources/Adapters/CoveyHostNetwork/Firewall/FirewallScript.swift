@@ -42,20 +42,25 @@ struct FirewallScript {
 
     /// Takes away what the plan no longer names: rules first, since they hold what they speak of.
     private mutating func prepare() {
+        let peerSets: [String] = PeerRules.all(plan).flatMap(\.sets)
         for family in FirewallContents.Family.allCases {
             let name = "\(family.rawValue) \(table)"
             lines.append("add table \(name)")
             lines.append("flush table \(name)")
             guard let there = contents.tables[family] else { continue }
             for set in there.sets.sorted() where !set.hasPrefix("o4_") && !set.hasPrefix("o6_") {
-                if !Refusals.sets.contains(set), set != Senders.set { lines.append("flush set \(name) \(set)") }
+                if set.hasPrefix(PeerRules.setPrefix) {
+                    if !peerSets.contains(set) { lines.append("delete set \(name) \(set)") }
+                } else if !Refusals.sets.contains(set), set != Senders.set {
+                    lines.append("flush set \(name) \(set)")
+                }
             }
             for map in there.maps.sorted() { lines.append("flush map \(name) \(map)") }
             let wanted = Set(shapeSets)
             for set in there.sets.sorted() where set.hasPrefix("o4_") || set.hasPrefix("o6_") {
                 if !wanted.contains(set) { lines.append("delete set \(name) \(set)") }
             }
-            let chains = Set(plan.ruled.map(\.chain)).union(plan.diverting.keys)
+            let chains = Set(plan.ruled.map(\.chain)).union(plan.diverting.keys).union(plan.peerChains)
             for chain in there.chains.sorted() where chain.hasPrefix("p_") && !chains.contains(chain) {
                 lines.append("delete chain \(name) \(chain)")
             }
@@ -149,7 +154,9 @@ extension FirewallScript {
         for chain in plan.ruled.map(\.chain) + plan.diverting.keys.sorted() + ["pass", "deny"] {
             lines.append("chain \(chain) {\n}")
         }
+        for name in PeerRules.all(plan).flatMap(\.policyChains) { chain(name, []) }
         for version in ["4", "6"] {
+            map("peers\(version)", "ipv\(version)_addr : verdict", elements["peers\(version)"] ?? [])
             set("isolated\(version)", "ipv\(version)_addr", elements["isolated\(version)"] ?? [])
             set("to_host\(version)", "ipv\(version)_addr", elements["to_host\(version)"] ?? [])
             map("divert\(version)", "ipv\(version)_addr : verdict", elements["divert\(version)"] ?? [])
@@ -195,6 +202,12 @@ extension FirewallScript {
         chain(FirewallScript.version, [])
         counters(.bridged, recreates: recreates)
         set("isolated", "ifname", elements["isolated"] ?? [])
+        for name in plan.peerChains { chain(name, []) }
+        map("peers", "ifname : verdict", elements["peers"] ?? [])
+        for version in ["4", "6"] {
+            set("guarded\(version)", "ipv\(version)_addr", elements["guarded\(version)"] ?? [])
+        }
+        lines += PeerRules.all(plan).flatMap(\.declarations)
         map("forgers", "ifname : counter", elements["forgers"] ?? [])
         for (name, type) in [("own_mac", "ether_addr"), ("own4", "ipv4_addr"), ("own6", "ipv6_addr")] {
             set(name, "ifname . \(type)", elements[name] ?? [])
@@ -210,6 +223,7 @@ extension FirewallScript {
         map("sending_packets", "ifname : limit", limits.sendingPackets)
         map("receiving_packets", "ifname : limit", limits.receivingPackets)
         lines += FirewallRules.bridged(plan)
+        lines += PeerRules.bridged(plan)
         lines.append("}")
     }
 }

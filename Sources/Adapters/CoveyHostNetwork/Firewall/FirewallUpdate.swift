@@ -12,7 +12,9 @@ enum FirewallUpdate: Equatable {
         var rest = old
         (rest.machines, rest.ports) = (new.machines, new.ports)
         rest.isolatedSleepers = new.isolatedSleepers
-        guard rest == new, Set(old.ruled) == Set(new.ruled), old.diverting == new.diverting else { return nil }
+        guard rest == new, Set(old.ruled) == Set(new.ruled), old.diverting == new.diverting,
+            old.peerChains == new.peerChains
+        else { return nil }
         let (before, after) = (Set(old.machines.map(\.unnamed)), Set(new.machines.map(\.unnamed)))
         let (gone, added) = (before.subtracting(after), after.subtracting(before))
         // Rate limits are objects of their own, and addresses that names have opened are known only to the kernel.

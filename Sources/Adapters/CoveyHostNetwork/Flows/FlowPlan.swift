@@ -25,7 +25,11 @@ struct FlowPlan: Sendable {
         var owners: [IPAddress: FlowHistory.Owner] = [:]
         for interface in sleepers + plan.machines.map(\.interface) {
             guard let network = networks.first(where: { $0.id == interface.network }) else { continue }
-            let owner = FlowHistory.Owner(key: interface.key, policy: interface.egress ?? network.spec.egress)
+            var policy: EgressPolicy = interface.egress ?? network.spec.egress
+            if case .only(let rules) = policy, let peers = interface.peerPolicy {
+                policy = .only(rules + peers.rules.filter { !rules.contains($0) })
+            }
+            let owner = FlowHistory.Owner(key: interface.key, policy: policy)
             for address in interface.addresses where plan.hasIPv6 || !address.isVersion6 { owners[address] = owner }
         }
         self.owners = owners

@@ -7,6 +7,10 @@ extension ImageChoices {
         guard layerConfiguration?.utf8.count ?? 0 <= 256 << 10 else {
             throw CoveyError(.invalid, "the image's configuration is larger than 256 KiB")
         }
+        try HiddenValue.refuse(among: environment)
+        if layerConfiguration?.contains(HiddenValue.text) == true {
+            try HiddenValue.refuse(among: ["a variable of the image": HiddenValue.text])
+        }
         let words = (entrypoint ?? []) + (command ?? []) + environment.flatMap { [$0.key, $0.value] }
         let plain = words + [workingDirectory, user, initPath].compactMap(\.self)
         guard words.count <= ImageChoices.mostWords,

@@ -75,7 +75,7 @@ extension VirtualMachine {
         if shape.memory != wanted.memory { fields.append("memory") }
         if shape.disk != wanted.disk { fields.append("disk") }
         if shape.diskLimit != wanted.diskLimit { fields.append("diskLimit") }
-        if shape.environment != wanted.environment { fields.append("environment") }
+        if ![wanted.environment, HiddenValue.text].contains(shape.environment) { fields.append("environment") }
         for mount in spec.volumes where !mount.leaving && !(mount.volumeID.map(status.volumes.contains) ?? false) {
             fields.append("volumes.\(mount.volume)")
         }

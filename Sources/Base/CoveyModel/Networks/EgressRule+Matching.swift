@@ -6,6 +6,15 @@ extension EgressRule {
         }
     }
 
+    /// Whether its name is in the domain of VMs.
+    var namesVMs: Bool {
+        switch target {
+        case .block: false
+        case .name(let name): name.hasSuffix(".vm")
+        case .domain(let domain): domain == "vm" || domain.hasSuffix(".vm")
+        }
+    }
+
     package func covers(_ address: IPAddress) -> Bool {
         guard case .block(let block) = target else { return false }
         return block.contains(address)

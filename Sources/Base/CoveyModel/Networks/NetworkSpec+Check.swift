@@ -61,10 +61,16 @@ extension NetworkSpec {
 }
 
 extension EgressPolicy {
-    /// Throws ``ErrorCode/invalid`` for too many rules, and for `none`, which would be taken for a host name.
+    /// Throws ``ErrorCode/invalid`` for too many rules, for `none`, which would be taken for a host name, and for a URL
+    /// rule with a VM's name: traffic between VMs does not pass the egress proxy.
     package func check() throws(CoveyError) {
         guard !rules.contains(EgressRule(target: .name("none"))) else {
             throw CoveyError(.invalid, "\"none\" is not an egress policy", remedy: "to allow no egress, use closed")
+        }
+        if let rule = rules.first(where: { $0.http != nil && $0.namesVMs }) {
+            throw CoveyError(
+                .invalid, "the URL rule \(rule) cannot be enforced between VMs",
+                remedy: "allow the VM's port instead, such as web.vm:80")
         }
         let count =
             if case .except(let denied, let allowed) = self { denied.count + allowed.count } else { rules.count }

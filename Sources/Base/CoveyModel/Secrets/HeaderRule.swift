@@ -54,6 +54,7 @@ package struct HeaderRule: Hashable, Codable, Sendable {
                 .invalid, "a rule cannot set the header \"\(name.prefix(64))\"",
                 remedy: "use a name such as Authorization")
         }
+        try HiddenValue.refuse(among: [name: value])
         guard value.utf8.count <= 4096, Self.isValue(value) else {
             throw CoveyError(
                 .invalid, "the value of header \(name) is not valid", remedy: "use one line of at most 4096 bytes")

@@ -8,6 +8,8 @@ struct BackendSelection: Equatable, Sendable {
     var ports: ClusterPorts?
     /// The service whose name leads to each VM.
     var services: [MachineID: String] = [:]
+    /// The service of each replica, ready or not.
+    var replicas: [MachineID: String] = [:]
 }
 
 extension BackendSelection {
@@ -16,6 +18,7 @@ extension BackendSelection {
         if claims.contains(where: { !$0.ports.isEmpty }) {
             ports = ClusterPorts(claims, on: node, peers: peers, present: present)
         }
+        for claim in claims { self.replicas[claim.machine] = claim.service }
         let ready = claims.filter { $0.service != nil && $0.departure == nil && $0.backend?.isReady == true }
         for replicas in Dictionary(grouping: ready, by: { [$0.tenant, $0.service] }).values {
             let reachable = replicas.filter { $0.backend.map { $0.node == node || present.contains($0.node) } == true }

@@ -404,6 +404,9 @@ actor NetworkController {
         state.overlay?.remotes.removeAll { !used.contains($0.network) }
         state.overlay?.remotes += clusterPorts?.remotes ?? []
         state.clusterPorts = clusterPorts
+        PeerPolicies.apply(to: &state, services: backends.replicas) {
+            Array(local.named.values.joined()) + (remote?.interfaces ?? [])
+        }
         diversion.apply(to: &state)
         return state
     }

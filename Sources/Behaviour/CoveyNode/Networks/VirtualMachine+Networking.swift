@@ -7,6 +7,7 @@ extension HostedNetwork {
         self.init(
             id: network.metadata.id, tenant: network.metadata.tenant, name: network.metadata.name, spec: network.spec)
         self.reach = reach
+        filtersPeers = network.metadata.name == Networks.defaultName
     }
 }
 

@@ -79,6 +79,6 @@ extension TaskOutputs {
     private static func removed(_ what: String, _ task: BatchTask, _ attempt: TaskAttempt) -> CoveyError {
         CoveyError(
             .notFound, "\(what) of attempt \(attempt.number) of task \(task.metadata.name) is no longer on its node",
-            remedy: "a node keeps \(limit.rounded) of task output, and removes the oldest first")
+            remedy: "a node keeps \(limit.rounded) of each tenant's task output, and removes the oldest first")
     }
 }

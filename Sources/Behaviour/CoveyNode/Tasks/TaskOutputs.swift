@@ -10,7 +10,7 @@ internal import Logging
 /// What attempts leave on this node, in `TASK/ATTEMPT/`: the journal `log`, `result.json`, and one `N.tar` for each
 /// collected path.
 package struct TaskOutputs: Sendable {
-    /// The most that they take together. Those of the oldest tasks go first.
+    /// The most that those of one tenant take together. Those of its oldest tasks go first.
     static let limit = ByteCount.gibibytes(16)
 
     let node: NodeContext
@@ -110,13 +110,14 @@ package struct TaskOutputs: Sendable {
     func sweep(limit: ByteCount = limit) async throws {
         let root = node.layout.tasks
         let ids = try await node.pool.run { try listFolder(root).compactMap { TaskID($0) } }
-        let unknown = try await tasks.missing(among: ids)
+        let tenants: [TaskID: String] = try await tasks.tenants(of: ids)
         try await node.pool.run {
-            let missing = Set(unknown.filter { !fileExists(retentionMarker($0)) })
-            var used: Int64 = 0
+            let missing = Set(ids.filter { tenants[$0] == nil && !fileExists(retentionMarker($0)) })
+            // The retained outputs of unknown tasks count as one more tenant's.
+            var used: [String?: Int64] = [:]
             for id in ids.sorted(by: >) {
-                if !missing.contains(id) { used += Self.size(of: "\(root)/\(id)") }
-                guard missing.contains(id) || used > limit.bytes else { continue }
+                if !missing.contains(id) { used[tenants[id], default: 0] += Self.size(of: "\(root)/\(id)") }
+                guard missing.contains(id) || used[tenants[id], default: 0] > limit.bytes else { continue }
                 for attempt in try listFolder("\(root)/\(id)")
                 where missing.contains(id) || fileExists("\(root)/\(id)/\(attempt)/log") {
                     try removeTree("\(root)/\(id)/\(attempt)")

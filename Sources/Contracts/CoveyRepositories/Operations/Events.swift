@@ -7,7 +7,7 @@ package import CoveyModel
 package struct Events: ExpiringRecords {
     /// Events stay so long after their last time,
     package static let retention = Duration.seconds(24 * 3600)
-    /// and at most so many of them.
+    /// and at most so many of each tenant.
     package static let bound = 10_000
 
     let core: RepositoryCore
@@ -100,13 +100,22 @@ package struct Events: ExpiringRecords {
         let events = try await core.store.list(KeySpace.allEvents).entries.compactMap { entry in
             try Events.readable(entry).map { (entry: entry, event: $0) }
         }.sorted { $0.event.lastSeen > $1.event.lastSeen }
-        let gone = events.enumerated().filter { $0 >= Events.bound || $1.event.lastSeen < oldest }.map(\.element.entry)
+        var gone: [StoreEntry] = []
+        var counts: [String: Int] = [:]
+        var earliest: Timestamp = now
+        for (entry, event) in events {
+            counts[event.metadata.tenant, default: 0] += 1
+            if counts[event.metadata.tenant, default: 0] > Events.bound || event.lastSeen < oldest {
+                gone.append(entry)
+            } else {
+                earliest = event.lastSeen
+            }
+        }
         for start in stride(from: 0, to: gone.count, by: Transaction.operationLimit) {
             var draft = Draft()
             for entry in gone[start...].prefix(Transaction.operationLimit) { draft.delete(entry.key) }
             _ = try await core.settle("pruning events") { try await core.store.transact(draft.transaction) }
         }
-        let earliest: Timestamp = events.dropLast(gone.count).last?.event.lastSeen ?? now
         return PruneResult(removed: gone.count, nextExpiry: min(earliest, now).advanced(by: Events.retention))
     }
 

@@ -9,7 +9,7 @@ package struct Operations: ResourceRepository, ExpiringRecords {
 
     /// Finished operations stay so long,
     package static let retention = Duration.seconds(24 * 3600)
-    /// and at most so many of them.
+    /// and at most so many of each tenant.
     package static let bound = 1000
 
     /// The operations of a node on a thing, by its id, that are not final.
@@ -77,9 +77,18 @@ package struct Operations: ResourceRepository, ExpiringRecords {
         let finished = try await table.list(nil).items
             .filter { $0.status.state.isFinal }
             .sorted { ($0.status.finishedAt ?? now, $0.metadata.id) > ($1.status.finishedAt ?? now, $1.metadata.id) }
-        let gone = finished.enumerated().filter { index, operation in
-            index >= Operations.bound || (operation.status.finishedAt ?? now) < oldest
-        }.map(\.element)
+        var gone: [Operation] = []
+        var counts: [String: Int] = [:]
+        var earliest: Timestamp = now
+        for operation in finished {
+            let end: Timestamp = operation.status.finishedAt ?? now
+            counts[operation.metadata.tenant, default: 0] += 1
+            if counts[operation.metadata.tenant, default: 0] > Operations.bound || end < oldest {
+                gone.append(operation)
+            } else {
+                earliest = end
+            }
+        }
         // Four keys each: one transaction holds so many.
         for start in stride(from: 0, to: gone.count, by: Transaction.operationLimit / 4) {
             var draft = Draft()
@@ -92,10 +101,9 @@ package struct Operations: ResourceRepository, ExpiringRecords {
             }
             _ = try await core.settle("pruning operations") { try await core.store.transact(draft.transaction) }
         }
-        let operation: Timestamp = finished.dropLast(gone.count).last?.status.finishedAt ?? now
         let request: Timestamp = try await pruneRequests(before: oldest) ?? now
         return PruneResult(
-            removed: gone.count, nextExpiry: min(operation, request, now).advanced(by: Operations.retention))
+            removed: gone.count, nextExpiry: min(earliest, request, now).advanced(by: Operations.retention))
     }
 
     package func waitForWrite(until time: Duration, clock: StoreClock) async throws {

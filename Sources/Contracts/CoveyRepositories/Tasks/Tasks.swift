@@ -110,13 +110,19 @@ package struct Tasks: ResourceRepository {
 
     /// Those of the ids that belong to no task.
     package func missing(among ids: [TaskID]) async throws -> [TaskID] {
-        var missing: [TaskID] = []
+        let known: [TaskID: String] = try await tenants(of: ids)
+        return ids.filter { known[$0] == nil }
+    }
+
+    /// The tenant of each id that belongs to a task.
+    package func tenants(of ids: [TaskID]) async throws -> [TaskID: String] {
+        var tenants: [TaskID: String] = [:]
         for start in stride(from: 0, to: ids.count, by: 64) {
             let batch = ids[start...].prefix(64)
             let entries = try await core.store.get(all: batch.map { KeySpace.owner($0) }).entries
-            missing += zip(batch, entries).filter { $1 == nil }.map(\.0)
+            for (id, entry) in zip(batch, entries) { tenants[id] = entry?.text }
         }
-        return missing
+        return tenants
     }
 
     /// By tenant. With a tenant it reads only that one's keys.

@@ -2,6 +2,23 @@ internal import CoveyClient
 internal import CoveyModel
 internal import CoveyStacks
 
+extension CoveyError {
+    /// - Parameter what: What would be wrong with hidden values.
+    static func needingValues(_ what: String) -> CoveyError {
+        CoveyError(
+            .denied, "\(what) needs the values of variables, which only the permission vm:use shows",
+            remedy: "use a role such as operator; covey auth whoami shows your roles")
+    }
+}
+
+extension StackResource {
+    var hasHiddenValues: Bool {
+        fields.values.contains { value in
+            if case .map(let pairs) = value { pairs.values.contains(HiddenValue.text) } else { false }
+        }
+    }
+}
+
 extension CoveyClient {
     /// Nil if the stack has neither a member nor a schedule.
     func stackSummary(_ name: String) async throws -> StackSummary? {

@@ -94,6 +94,11 @@ struct StackRun: Sendable {
     private mutating func plan(_ permissions: StackPlan.Permissions) async throws -> StackPlan {
         applied = try await client.stacks.applied(file.name, filesOf: workloadsWithFiles)
         let there: [StackResource] = try await existing(after: applied.values)
+        let declared: Set<String> = Set(file.resources.map(\.id))
+        let isHidden: Bool = applied.values.resources.values.contains { $0.values.joined().contains(HiddenValue.text) }
+        guard !isHidden, !there.contains(where: { declared.contains($0.id) && $0.hasHiddenValues }) else {
+            throw CoveyError.needingValues("comparing stack \(file.name) with its file")
+        }
         let plan = try StackPlan(file, there: there, applied: applied, permissions)
         try plan.applied { _ in false }.check()
         try StackDeclaration(file).check()

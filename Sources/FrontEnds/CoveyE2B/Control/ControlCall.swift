@@ -49,7 +49,10 @@ struct ControlCall: Sendable {
         switch "\(exchange.head.method) /\(path.joined(separator: "/"))" {
         case "POST /sandboxes":
             let id = try await server.keys.newID(key: key, seed: exchange.header("Idempotency-Key"))
-            try await exchange.reply(.created, access(to: SandboxCreation(body, id: id, client: client).create()))
+            // The SDKs before 2.51 use the path without a version.
+            let creation: SandboxCreation = try SandboxCreation(
+                body, id: id, client: client, sendsDefaults: target.path.first == "sandboxes")
+            try await exchange.reply(.created, access(to: creation.create()))
         case "GET /sandboxes": try await Listing(call: self).sandboxes()
         case "GET /sandboxes/*": try await exchange.reply(.ok, sandbox(id).details)
         case "GET /sandboxes/*/metrics": try await Listing(call: self).metrics(of: sandbox(id))
@@ -148,8 +151,7 @@ struct ControlCall: Sendable {
     private func setRules(_ sandbox: Sandbox) async throws {
         try body.allow("allowOut", "denyOut", "allow_internet_access", "rules")
         var change = MachineChange()
-        let headers = try NetworkRules.headers(body)
-        if headers != sandbox.machine.spec.headerRules { change.secrets.headers = headers }
+        change.secrets = try NetworkRules.secrets(body, replacing: sandbox.machine.spec)
         change.egress =
             try NetworkRules.policy(body, allowsInternet: body.flag("allow_internet_access", default: true)).map {
                 .policy($0)

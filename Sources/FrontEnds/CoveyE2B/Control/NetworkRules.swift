@@ -16,13 +16,48 @@ enum NetworkRules {
             return rule
         }
         if !allowsInternet || denied.contains(everything) {
-            return allowed.contains(everything) ? .open : rules.isEmpty ? .closed : .only(rules)
+            guard allowed.contains(everything) else { return rules.isEmpty ? .closed : .only(rules) }
+            // That overrides only what is denied of IPv4.
+            let six: [AddressBlock] = denied.compactMap { AddressBlock($0) }.filter(\.address.isVersion6)
+            return six.isEmpty ? .open : .except(six, allowed: allowed.compactMap { AddressBlock($0) })
         }
         if denied.isEmpty { return nil }
         return .except(
             try blocks(
                 denied, "denyOut", remedy: "deny \(everything), and list the domains that are needed in allowOut"),
             allowed: try blocks(allowed, "allowOut", remedy: "add \(everything) to denyOut, or leave it out"))
+    }
+
+    /// What a request to create a sandbox states, on top of the spec of its snapshot. What it leaves out is inherited.
+    ///
+    /// - Parameter sendsDefaults: Whether the client sends `allow_internet_access: true` without having been told to.
+    static func claim(_ body: Fields, over inherited: MachineSpec, sendsDefaults: Bool) throws -> (
+        egress: EgressPolicy?, secrets: SecretChange
+    ) {
+        let network: Fields = try body.object("network")
+        let allowsInternet: Bool = try body.flag("allow_internet_access", default: true)
+        var egress: EgressPolicy? = try policy(network, allowsInternet: allowsInternet)
+        if egress == nil, let own = inherited.egress, own != .open {
+            if network.members["denyOut"] != nil || body.members["allow_internet_access"] != nil && !sendsDefaults {
+                egress = .open
+            } else if network.members["allowOut"] != nil {
+                throw CoveyError(
+                    .invalid, "allowOut alone does not say what becomes of the snapshot's egress rules",
+                    remedy: "add \(everything) to denyOut to allow only that list, or set allow_internet_access to true"
+                )
+            }
+        }
+        guard network.members["rules"] != nil else { return (egress, SecretChange()) }
+        return (egress, try secrets(network, replacing: inherited))
+    }
+
+    /// Leaves a VM only the secrets that the rules name.
+    static func secrets(_ network: Fields, replacing spec: MachineSpec) throws -> SecretChange {
+        var change: SecretChange = SecretChange()
+        let rules: [HeaderRule] = try headers(network)
+        if rules != spec.headerRules { change.headers = rules }
+        if network.members["rules"] != nil { change.removed = spec.secrets.map(\.target) }
+        return change
     }
 
     private static func blocks(_ texts: [String], _ field: String, remedy: String) throws -> [AddressBlock] {

@@ -10,9 +10,12 @@ struct SandboxCreation {
     private let body: Fields
     private let options: SandboxOptions
     private let id: String
+    private let sendsDefaults: Bool
     private var claim = PoolClaim()
 
-    init(_ body: Fields, id: String, client: CoveyClient) throws {
+    /// - Parameter sendsDefaults: See ``NetworkRules/claim(_:over:sendsDefaults:)``.
+    init(_ body: Fields, id: String, client: CoveyClient, sendsDefaults: Bool) throws {
+        self.sendsDefaults = sendsDefaults
         (self.client, self.body, self.id, options) = (client, body, id, try SandboxOptions(body))
         let encoder = JSONEncoder()
         encoder.outputFormatting = .sortedKeys
@@ -40,7 +43,7 @@ struct SandboxCreation {
         switch try await TemplateSource(options.template, client) {
         case .pool(let name):
             try refuseSizes()
-            return try await client.pools.take(from: name, as: id, claim, requestID: id)
+            return try await client.pools.take(from: name, as: id, poolClaim(name), requestID: id)
         case .snapshot(let snapshot): return try await restore(snapshot)
         case .built(let template) where template.settings.hasSnapshot:
             guard let snapshot = try await ifFound({ try await client.snapshots.get(template.snapshot) }) else {
@@ -78,8 +81,29 @@ struct SandboxCreation {
         try refuseSizes()
         try snapshot.requireNoVolumes(for: "a sandbox")
         return try await client.snapshots.restore(
-            snapshot.metadata.name, as: id, cold: snapshot.metadata.labels[SnapshotRoutes.coldLabel] != nil, claim,
-            requestID: id)
+            snapshot.metadata.name, as: id, cold: snapshot.metadata.labels[SnapshotRoutes.coldLabel] != nil,
+            stated(over: snapshot), requestID: id)
+    }
+
+    private func stated(over snapshot: Snapshot) throws -> PoolClaim {
+        let network: (egress: EgressPolicy?, secrets: SecretChange) = try NetworkRules.claim(
+            body, over: snapshot.spec.content, sendsDefaults: sendsDefaults)
+        var result: PoolClaim = claim
+        result.egress = network.egress
+        result.secrets = network.secrets
+        return result
+    }
+
+    /// The pool's snapshot is read only if the request can replace a part of it.
+    private func poolClaim(_ name: String) async throws -> PoolClaim {
+        let network: Fields = try body.object("network")
+        let mayOpen: Bool =
+            body.members["allow_internet_access"] != nil && !sendsDefaults
+            || ["allowOut", "denyOut"].contains { network.members[$0] != nil }
+        guard network.members["rules"] != nil || claim.egress == nil && mayOpen else { return claim }
+        let pool: Pool = try await client.pools.get(name)
+        let snapshot: Snapshot = try await client.snapshots.get("\(pool.spec.snapshot)")
+        return try stated(over: snapshot)
     }
 
     private func boot(image: String, memory: ByteCount?) async throws -> Mutation<VirtualMachine> {

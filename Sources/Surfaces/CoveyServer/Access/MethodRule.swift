@@ -69,6 +69,16 @@ package struct MethodRule: Hashable, Sendable {
 
     var `class`: Class { permissions.first?.verb == .use ? .sessions : isAudited ? .writes : .reads }
 
+    /// Whether a caller gets the ``HiddenFields`` of the responses. A call that can be about several tenants needs the
+    /// permission in all.
+    ///
+    /// - Parameter name: The request's tenant; empty is the caller's own.
+    func showsValues(to caller: Caller, tenant name: String?) -> Bool {
+        var tenant: Tenant?
+        if scope == .tenant, let name { tenant = name.isEmpty ? caller.home : try? Tenant(name) }
+        return caller.may(Permission(.vm, .use), in: tenant)
+    }
+
     /// Checks what can be checked before a request has been read.
     func admit(_ caller: Caller) throws(CoveyError) {
         if scope == .cluster { for permission in permissions { try caller.require(permission, in: nil) } }

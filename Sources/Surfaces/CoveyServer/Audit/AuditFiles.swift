@@ -55,6 +55,8 @@ struct AuditFiles: Sendable {
 
     let directory: String
 
+    var shares: AuditShares { AuditShares(directory: "\(directory)/tenants") }
+
     func path(_ first: Int64) -> String {
         "\(directory)/\(String(repeating: "0", count: max(0, 12 - "\(first)".count)))\(first).jsonl"
     }
@@ -84,20 +86,26 @@ struct AuditFiles: Sendable {
     /// The newest matching entries, oldest first. The start of a call that has ended is left out.
     func entries(_ filter: AuditFilter, _ cancellation: Cancellation) throws -> [AuditEntry] {
         var (found, ended) = ([AuditEntry](), Set<Int64>())
-        for first in try list().reversed() where found.count < filter.limit {
+        let all: [Int64] = try list()
+        for first in all.reversed() where found.count < filter.limit {
             try cancellation.check()
             for entry in lines(first).reversed().compactMap(\.?.content.entry) {
                 if let start = entry.start { ended.insert(start) }
                 if ended.remove(entry.sequence) == nil, filter.takes(entry) { found.append(entry) }
             }
         }
+        if found.count < filter.limit {
+            found += try shares.entries(filter, before: all.first ?? .max, ended: ended, cancellation)
+        }
         return found.prefix(filter.limit).reversed()
     }
 
-    /// Checks the chain up to the entry that the daemon wrote last.
+    /// Checks the chain up to the entry that the daemon wrote last, and the shares.
     func verify(upTo head: AuditHead, _ cancellation: Cancellation) throws -> (entries: Int64, problems: [String]) {
         var (count, problems) = (Int64(0), [String]())
         var (first, last, keptFrom): (Int64?, AuditHead?, Int64) = (nil, nil, 1)
+        var sharesDigest: String?
+        let sharesBefore: [String] = try shares.list()
         for file in try list() {
             try cancellation.check()
             for (index, line) in lines(file).enumerated() {
@@ -107,6 +115,7 @@ struct AuditFiles: Sendable {
                 }
                 let (entry, number) = (line.content.entry, line.content.entry.sequence)
                 if entry.method == Self.rotation, let kept = entry.resource.flatMap({ Int64($0) }) { keptFrom = kept }
+                if entry.method == Self.rotation { sharesDigest = entry.resourceID }
                 if last == head, number > head.sequence { continue }
                 if !line.isIntact { problems.append("entry \(number) was modified") }
                 if let last, number > last.sequence + 1 {
@@ -123,6 +132,9 @@ struct AuditFiles: Sendable {
         } else if let last, last != head, head.sequence > 0 {
             problems.append("entries up to \(last.sequence) were replaced, reordered or repeated")
         }
+        let ofShares: [String] = try shares.problems(expecting: sharesDigest)
+        // A rotation may have replaced them meanwhile.
+        if try shares.list() == sharesBefore { problems += ofShares }
         return (count, Array(problems.prefix(20)))
     }
 

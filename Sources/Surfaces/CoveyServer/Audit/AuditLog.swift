@@ -120,7 +120,17 @@ package final class AuditLog: Sendable {
         (state.head, state.size) = (line.head, state.size + bytes.count)
     }
 
-    /// Continues the newest file without a torn last line, or starts another and removes the oldest.
+    /// Returns the names of the shares' files. On a full disk the old lines are lost, so that new ones find space.
+    private func keepShares(of leaving: ArraySlice<Int64>) throws -> [String] {
+        let lines: [AuditLine] = leaving.flatMap { first -> [AuditLine] in files.lines(first).compactMap(\.self) }
+        let kept: [AuditLine] = lines.filter { $0.isIntact && $0.content.entry.method != AuditFiles.rotation }
+        do { return try files.shares.add(kept, size: limits.fileSize) } catch {
+            logger.error("cannot keep the tenants' old audit entries", metadata: ["error": "\(error)"])
+            return try files.shares.list()
+        }
+    }
+
+    /// Continues the newest file without a torn last line, or starts another and moves the oldest to the shares.
     private func openFile(_ state: inout State) throws {
         if let full = state.file { try check("fsync", "the audit log") { fsync(full.raw) } }
         try makeFolder(files.directory)
@@ -143,8 +153,11 @@ package final class AuditLog: Sendable {
         var rotation = AuditEntry(
             time: now(), subject: "covey", source: "daemon", method: AuditFiles.rotation, result: AuditEntry.succeeded)
         rotation.resource = "\(all[all.count - limits.files])"
+        let shares: [String] = try keepShares(of: all.dropLast(limits.files))
+        rotation.resourceID = AuditShares.digest(of: shares)
         try write(rotation, &state)
         try check("fsync", path) { fsync(shared.raw) }
+        try files.shares.remove(except: shares)
         for first in all.dropLast(limits.files) { try removeTree(files.path(first)) }
     }
 }

@@ -93,7 +93,11 @@ package struct CallChain: ServerInterceptor {
             }
             let produce = contents.producer
             contents.producer = { plain in
-                let writer = audited.map { RPCWriter(wrapping: AuditedWriter(base: plain, call: $0)) } ?? plain
+                let hiding: HidingWriter<Output> = HidingWriter(base: plain, method: method) {
+                    rule.showsValues(to: caller, tenant: messages.tenant)
+                }
+                let shown: RPCWriter<Output> = caller.rights == nil ? plain : RPCWriter(wrapping: hiding)
+                let writer = audited.map { RPCWriter(wrapping: AuditedWriter(base: shown, call: $0)) } ?? shown
                 defer { ticket?.close() }
                 do {
                     let trailers = try await untilLeft(context, confirm: type == .unary ? nil : confirm) {

@@ -29,6 +29,9 @@ final class ReplayableMessages<Message: Sendable>: AsyncSequence, AsyncIteratorP
 
     init(_ messages: RPCAsyncSequence<Message, any Error>) { iterator = messages.makeAsyncIterator() }
 
+    /// The ``CallScope/scopeTenant`` of the first message, once that has been read.
+    var tenant: String? { (first as? any CallScope)?.scopeTenant }
+
     func makeAsyncIterator() -> ReplayableMessages { self }
 
     func next() async throws -> Message? {
@@ -53,7 +56,7 @@ extension PeerPool {
         _ method: MethodDescriptor, to node: NodeID, for caller: Caller, _ messages: ReplayableMessages<Input>,
         responses: RPCWriter<Output>
     ) async throws {
-        let named = (messages.first as? any CallScope)?.scopeTenant ?? ""
+        let named = messages.tenant ?? ""
         // Of the caller's own metadata nothing is passed on.
         var metadata = GRPCCore.Metadata()
         if let rights = caller.forwarded(in: named.isEmpty ? caller.home : try Tenant(named)) {

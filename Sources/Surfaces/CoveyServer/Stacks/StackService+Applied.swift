@@ -29,6 +29,9 @@ extension StackService {
         let tenant = try Tenant(named: request.tenant)
         let new = AppliedValues(request.resources)
         try new.check()
+        for (name, keys) in new.resources {
+            try HiddenValue.refuse(among: ["the variables of \(name)": keys[MachineField.env.key.name]?.first ?? ""])
+        }
         let old = try await applied(request.name, in: tenant)
         // The next apply resets what is stored here, with the rights of whoever runs it.
         for (name, keys) in new.resources where keys != old.resources[name] {

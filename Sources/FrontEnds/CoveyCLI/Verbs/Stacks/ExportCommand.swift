@@ -25,6 +25,7 @@ struct ExportCommand: Verb {
         let chosen = name ?? stack ?? "exported"
         try Names.checkLabel(chosen, kind: "stack")
         return try await global.connect { client in
+            guard try await client.access.can("vm:use") else { throw CoveyError.needingValues("an export") }
             let all = try await client.stackResources()
             var resources: [StackResource] = all.filter { stack == nil || $0.stack == stack || $0.kind == .images }
             guard stack == nil || resources.contains(where: { $0.kind != .images }) else {

@@ -10,7 +10,8 @@ struct WorkspaceOpenCommand: Verb {
             Copies the current commit and its history, limited to the last 50 commits if the history exceeds 1000 \
             commits or 64 MiB. Checked-out submodules are included, and LFS files are copied as pointers. The VM gets \
             the checkout's user.name and user.email. If the image has no git, only the files are copied, and changes \
-            are pulled as one commit. The default name is that of the directory.
+            are pulled as one commit. The default name is that of the directory. The VM is isolated from other \
+            VMs, unless --network names a network.
 
             Example: covey workspace open ~/src/app --image debian --dirty --memory 1G
             """)
@@ -56,6 +57,7 @@ struct WorkspaceOpenCommand: Verb {
         let settings = try await WorkspaceSettings.ofUser()
         var wanted = try machine.request(image: image ?? settings.image, program: nil)
         wanted.files = try await machine.files()
+        if wanted.networks == nil { wanted.runtimeOptions.isolated = true }
         let request = wanted
         return try await global.connect { client in
             let opening = WorkspaceOpening(

@@ -266,6 +266,7 @@ package struct MachineValidation: Sendable {
     func check(environment: [String: String]) throws(CoveyError) {
         let size = environment.reduce(0) { $0 + $1.key.utf8.count + $1.value.utf8.count + 2 }
         guard size <= 128 << 10 else { throw CoveyError(.invalid, "the environment is longer than 128 KiB") }
+        try HiddenValue.refuse(among: environment)
         for (key, value) in environment.sorted(by: { $0.key < $1.key }) {
             guard !key.isEmpty, !key.contains("="), !key.utf8.contains(0), !value.utf8.contains(0) else {
                 throw CoveyError(
