@@ -216,6 +216,28 @@ import Testing
         }
     }
 
+    @Test(
+        "a confinement, and a privileged exec with more arguments than a message has fields, arrive as they were sent")
+    func confinement() throws {
+        var options = Confinement()
+        options.appliesAlone = true
+        options.noNewPrivileges = true
+        options.droppedCapabilities = ["ALL"]
+        options.devices = ["/dev/fuse:r"]
+        options.maskedPaths = ["/proc/keys"]
+        options.pidsLimit = 9
+        var configuration = GuestConfiguration(purpose: .idle, runtime: RuntimeOptions())
+        configuration.runtime?.confinement = options
+        configuration.startsConfined = true
+        var program = Program(arguments: Array(repeating: "x", count: 20_000) + [""])
+        program.privileged = true
+        let start = GuestRequest.start(GuestExecRequest(id: "a", program: program), attach: nil)
+        for request in [GuestRequest.configure(configuration), start] {
+            let isSame = try GuestRequest.decode(request.encoded(number: 1)).request == request
+            #expect(isSame)
+        }
+    }
+
     @Test("no bytes crash a decoder, and what a guest's message decodes to can be encoded and decoded again")
     func messageFuzz() throws {
         let events: [GuestEvent] = [.ready, .notReady("why"), .poweringOff(reason: "done"), .outOfMemory("killed")]

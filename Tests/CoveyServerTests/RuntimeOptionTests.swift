@@ -16,6 +16,12 @@ import Testing
         runtime.sysctls = ["net.core.somaxconn": "99"]
         runtime.stopSignal = "SIGRTMIN+3"
         runtime.noInit = true
+        runtime.unseededPaths = ["/data"]
+        var confinement = Confinement()
+        confinement.appliesAlone = true
+        confinement.droppedCapabilities = ["ALL"]
+        confinement.pidsLimit = 9
+        runtime.confinement = confinement
         return runtime
     }
 
@@ -36,6 +42,7 @@ import Testing
                     ("sysctl", { $0.sysctls = ["../../etc/passwd": "x"] }), ("sysctl", { $0.sysctls = ["vm.x": ""] }),
                     ("/proc", { $0.tmpfs[0].path = "/proc" }), ("two file systems", { $0.tmpfs[0].path = "/scratch/" }),
                     ("option", { $0.tmpfs[0].options = ["bind"] }), ("out of range", { $0.ulimits[0].hard = 0 }),
+                    ("capability", { $0.confinement?.addedCapabilities = ["NOPE"] }),
                 ]
                 for (words, mistake) in mistakes {
                     var runtime = Self.everything

@@ -37,6 +37,7 @@ LONG_SHARDS = {
     "docker-differential": r"\.LongDockerAPITests/differential",
     "docker-first-build": r"\.LongDockerAPITests/firstBuild",
     "docker-joining": r"\.LongDockerAPITests/(joining|watching)",
+    "docker-confinement": r"\.LongDockerAPITests/confinement",
     "docker-migration": r"\.LongContainerTests/",
     "docker-options": r"\.LongDockerAPITests/(comparison|mounts)",
     "docker-py": r"\.LongDockerAPITests/dockerPy",

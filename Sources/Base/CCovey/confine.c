@@ -20,7 +20,8 @@
 // Source: Linux, bpf/standardization/instruction-set.rst.
 #define INSTRUCTION(operation, target, source, offset, value) \
     ((struct bpf_insn){.code = (operation), .dst_reg = (target), .src_reg = (source), .off = (offset), .imm = (value)})
-#define LOAD(target, member) INSTRUCTION(BPF_LDX | BPF_W | BPF_MEM, target, 1, offsetof(struct bpf_cgroup_dev_ctx, member), 0)
+#define LOAD(target, member) \
+    INSTRUCTION(BPF_LDX | BPF_W | BPF_MEM, target, 1, offsetof(struct bpf_cgroup_dev_ctx, member), 0)
 #define UNLESS_EQUAL(target, value, skip) INSTRUCTION(BPF_JMP | BPF_JNE | BPF_K, target, 0, skip, value)
 #define RESULT(value) INSTRUCTION(BPF_ALU64 | BPF_MOV | BPF_K, 0, 0, 0, value)
 #define EXIT INSTRUCTION(BPF_JMP | BPF_EXIT, 0, 0, 0, 0)

@@ -392,7 +392,8 @@ int64_t covey_since_boot(void) {
 static void load_module_apart(char **arguments) {
     char *environment[] = {NULL};
     arguments[0] = "modprobe";
-    if (chroot(COVEY_LOADER_ROOT) == 0 && chdir("/") == 0) execve("/run/covey/tools/bin/modprobe", arguments, environment);
+    if (chroot(COVEY_LOADER_ROOT) != 0 || chdir("/") != 0) _exit(1);
+    execve("/run/covey/tools/bin/modprobe", arguments, environment);
     _exit(1);
 }
 

@@ -71,7 +71,7 @@ package enum Agent {
         .exec, .terminal, .clock, .shutdown, .imageInit, .mounts, .shares, .network, .figures,
         .certificates, .readiness, .copy, .dial, .shell, .growth, .identity, .files, .health, .hold,
         .plugging, .fork, .runtime, .warmUp, .flush, .containers, .sandboxes, .sharedKernels, .secrets, .room,
-        .trust,
+        .trust, .confinement,
     ]
 
     private static func serve(

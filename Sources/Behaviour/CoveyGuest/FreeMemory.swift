@@ -1,3 +1,4 @@
+internal import CCovey
 internal import CoveyGuestProtocol
 internal import CoveyModel
 internal import CoveySystem
@@ -40,8 +41,9 @@ enum FreeMemory {
 
     /// Loads the driver, which takes the device by itself; udev has done so in images that have it.
     private static func loadDriver() {
+        let loader: String = ModuleLoader.isApart ? COVEY_LOADER_HELPER : "modprobe"
         let request = GuestExecRequest(
-            id: "memory", program: Program(arguments: ["modprobe", "-q", "virtio_balloon"]), overflow: .dropOldest)
+            id: "memory", program: Program(arguments: [loader, "-q", "virtio_balloon"]), overflow: .dropOldest)
         do throws(LaunchFailure) {
             let launched = try launch(request, ProgramDefaults(resetsOOMScore: true))
             for descriptor in [launched.output, launched.error ?? -1, launched.pidfd] where descriptor >= 0 {

@@ -23,6 +23,8 @@ package struct Builder: Sendable {
 
     private let client: CoveyClient
     private let report: @Sendable (String) async throws -> Void
+    /// Whether an image that came from Docker Hub is pulled again before `FROM` gets it.
+    package var pulls: @Sendable () -> Bool = { false }
 
     /// - Parameter report: Gets a line for each slow step.
     package init(_ client: CoveyClient, report: @escaping @Sendable (String) async throws -> Void = { _ in }) {
@@ -37,7 +39,7 @@ package struct Builder: Sendable {
     /// - Parameter text: The Dockerfile and the build's arguments, if they are known.
     package func run(text: String? = nil, _ build: @escaping @Sendable () async throws -> Void) async throws {
         try await start()
-        try await ImageMirror(client: client).serve {
+        try await ImageMirror(client: client, pulls: pulls).serve {
             try await images.reconcile(for: text)
             try await build()
         }

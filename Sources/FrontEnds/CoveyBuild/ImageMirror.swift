@@ -12,6 +12,8 @@ struct ImageMirror: Sendable {
     static let registry = "docker.io"
 
     let client: CoveyClient
+    /// See ``Builder/pulls``.
+    let pulls: @Sendable () -> Bool
 
     /// Serves while `body` runs.
     func serve(during body: @escaping @Sendable () async throws -> Void) async throws {
@@ -73,9 +75,19 @@ struct ImageMirror: Sendable {
                 $0.status.state == .ready && $0.status.origin?.blobs.contains(selector) == true
             }.map { ($0, selector) }
         }
-        let name = try ImageReference("\(path.dropFirst().dropLast(2).joined(separator: "/")):\(selector)").familiar
-        guard let found = try await ifFound({ try await client.images.get(name) }), found.status.state == .ready else {
+        let repository: String = path.dropFirst().dropLast(2).joined(separator: "/")
+        let reference: ImageReference = try ImageReference("\(repository):\(selector)")
+        let name: String = reference.familiar
+        guard var found = try await ifFound({ try await client.images.get(name) }), found.status.state == .ready else {
             return nil
+        }
+        if pulls(), found.spec.isPulled, found.status.origin?.reference == reference.canonical {
+            do {
+                found = try await client.images.update(reference, credentials: nil, progress: { _ in }).image
+            } catch is CoveyError {
+                // The builder then asks Docker Hub itself, and the build fails if that fails too.
+                return nil
+            }
         }
         let image = try await client.layered(found)
         return image.status.origin.map { (image, $0.manifestDigest) }

@@ -27,7 +27,7 @@ extension Metadata {
     var clientLabels: [String: String] {
         let own = [
             dockerLabel, Volume.anonymousLabel, Volume.tmpfsLabel, Volume.binderLabel, VolumeOptions.label,
-            Container.updatesLabel, DiscoveryLabel.hidden,
+            Container.updatesLabel, DiscoveryLabel.hidden, VirtualMachine.restartsAlwaysLabel,
         ]
         return labels.filter { !own.contains($0.key) }
     }

@@ -3,6 +3,7 @@ internal import CoveyBuild
 internal import CoveyClient
 internal import CoveyHTTP
 package import CoveyModel
+internal import CoveySystem
 internal import HTTPTypes
 internal import Logging
 internal import NIOCore
@@ -30,6 +31,8 @@ package struct DockerServer: Sendable {
     let node: String?
     let execs = ExecTable()
     let terminals = Terminals()
+    /// The ids of the running builds that have `--pull`. Each build's mirror also gets the requests of the others.
+    let pullingBuilds: Guarded<Set<String>> = Guarded([])
     let guests: GuestSockets
     let logger = Logger(label: "covey.docker")
 

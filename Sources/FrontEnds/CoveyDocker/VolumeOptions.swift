@@ -61,8 +61,17 @@ struct VolumeOptions {
 
     var size: ByteCount { if case .disk(let size) = kind { size } else { Self.leastSize } }
 
-    /// What a volume with these options is labelled with. Errors: ``ErrorCode/denied``.
+    /// Errors: ``ErrorCode/unsupported`` for a restriction that a bind volume would lack.
+    func checkEnforced() throws {
+        let flags: [Substring] = (given["o"] ?? "").split(separator: ",")
+        guard case .bind = kind, let flag = flags.first(where: { $0 == "noexec" || $0 == "nosuid" }) else { return }
+        throw CoveyError.refusing(
+            "the option \(flag) of a bind volume", "omit it; --security-opt no-new-privileges disarms setuid programs")
+    }
+
+    /// What a volume with these options is labelled with. Errors: ``ErrorCode/denied``, and as ``checkEnforced()``.
     func labels(for caller: OuterCaller) throws -> [String: String] {
+        try checkEnforced()
         guard !given.isEmpty else { return [:] }
         var labels = [Self.label: try JSONValue.object(given.mapValues(JSONValue.string)).encoded()]
         switch (kind, caller) {

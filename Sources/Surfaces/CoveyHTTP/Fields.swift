@@ -2,20 +2,23 @@ package import CoveyModel
 
 /// A JSON object of a request. Clients send every field, so null and empty values count as missing.
 package struct Fields: Sendable {
-    private static let mostItems = 4096
+    package static let mostItems: Int = 4096
 
     package let members: [String: JSONValue]
+    /// The most items of one of its own lists.
+    private var longestList: Int = Fields.mostItems
 
     package init(_ value: JSONValue?) { members = value?.members.filter { $0.value != .null } ?? [:] }
 
-    package init(json bytes: [UInt8]) throws {
-        try HTTPLimits.checkDepth(bytes, mostValues: 4 * Self.mostItems)
+    package init(json bytes: [UInt8], mostItems: Int = Fields.mostItems) throws {
+        try HTTPLimits.checkDepth(bytes, mostValues: mostItems + 3 * Self.mostItems)
         guard let value = bytes.isEmpty ? .null : JSONValue(bytes: bytes),
             value == .null || value == .object(value.members)
         else {
             throw CoveyError(.invalid, "the request is not a valid JSON object")
         }
         self.init(value)
+        longestList = mostItems
     }
 
     /// The members that are not empty, zero or false.
@@ -80,8 +83,8 @@ package struct Fields: Sendable {
                     $0.key.utf8.count == key.utf8.count && $0.key.lowercased() == key.lowercased()
                 })?.value
         else { return nil }
-        guard value.elements?.count ?? value.members.count <= Self.mostItems else {
-            throw CoveyError(.invalid, "\(key) has more than \(Self.mostItems) items")
+        guard value.elements?.count ?? value.members.count <= longestList else {
+            throw CoveyError(.invalid, "\(key) has more than \(longestList) items")
         }
         guard let converted = convert(value) else { throw CoveyError(.invalid, "\(key) must be \(expected)") }
         return converted

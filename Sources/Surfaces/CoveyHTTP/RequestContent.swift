@@ -32,7 +32,7 @@ package final class RequestContent: @unchecked Sendable {
     }
 
     /// The whole body, which must be JSON; empty if there is none.
-    package func json() async throws -> [UInt8] {
+    package func json(limit: Int = HTTPLimits.body) async throws -> [UInt8] {
         guard !isRead else { return [] }
         let type = headers[.contentType]?.prefix { $0 != ";" && $0 != " " }.lowercased()
         // The last is what `curl -d` sends. A page of another origin can send it too, but has no credential.
@@ -44,13 +44,13 @@ package final class RequestContent: @unchecked Sendable {
                 .unsupportedMediaType, "the body must be uncompressed JSON",
                 remedy: "send Content-Type: application/json")
         }
-        let tooLarge = Problem(.contentTooLarge, "the body is larger than \(HTTPLimits.body >> 20) MiB")
-        guard length ?? 0 <= HTTPLimits.body else { throw tooLarge }
+        let tooLarge = Problem(.contentTooLarge, "the body is larger than \(limit >> 20) MiB")
+        guard length ?? 0 <= limit else { throw tooLarge }
         return try await within(limits.request, "the body did not arrive within") {
             var bytes: [UInt8] = []
             while let part = try await read() {
                 bytes += part.readableBytesView
-                guard bytes.count <= HTTPLimits.body else { throw tooLarge }
+                guard bytes.count <= limit else { throw tooLarge }
             }
             return bytes
         }

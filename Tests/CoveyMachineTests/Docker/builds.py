@@ -53,6 +53,26 @@ class Builds(Case):
         run(f"docker build -t next {self.directory}")
         self.assertEqual(run("covey run --rm next cat /seen"), "Dockerfile")
 
+    def test_pull_fetches_the_base_image_again(self):
+        self.write("Dockerfile", "FROM hello-world\n")
+        hub = f"docker://{REGISTRY}/library"
+        run("docker pull hello-world")
+        for builder, newer in (("1", "alpine:3.10"), ("0", "busybox:latest")):
+            build = f"env DOCKER_BUILDKIT={builder} docker build -q -t pulled {self.directory}"
+            old = inspect("hello-world")["Id"]
+            options = "--insecure-policy copy --src-tls-verify=false --dest-tls-verify=false"
+            run(f"skopeo {options} {hub}/{newer} {hub}/hello-world:latest")
+            run(build)
+            self.assertEqual(inspect("hello-world")["Id"], old)
+            run(f"{build} --pull")
+            self.assertNotEqual(inspect("hello-world")["Id"], old)
+
+    def test_a_build_without_a_network_has_only_loopback(self):
+        run("docker pull busybox")
+        self.write("Dockerfile", "FROM busybox\nRUN ls /sys/class/net >/seen\n")
+        run(f"docker build --network none -t offline {self.directory}")
+        self.assertEqual(run("docker run --rm offline cat /seen"), "lo")
+
     def test_a_rebuild_keeps_the_layers_below_and_depends_on_no_other_image(self):
         def layers(name):
             origin = json.loads(run("covey image inspect -o json", name))["status"]["origin"]

@@ -38,7 +38,7 @@ class Daily(Case):
         self.assertEqual(run("docker ps -aq") + run("docker volume ls -qf name=site_"), "")
 
     def test_a_fork_has_its_own_volumes(self):
-        run("docker run -d --name db --read-only -m 256m -v rows:/data -p 80 busybox httpd -f -h /data")
+        run("docker run -d --name db --read-only --privileged -m 256m -v rows:/data -p 80 busybox httpd -f -h /data")
         run("docker exec db sh -c 'echo synced >/data/a; sync; echo cached >/data/b'")
         run("covey fork db --count 2")
         for name in ("db", "db-1", "db-2"):

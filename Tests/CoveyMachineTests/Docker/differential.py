@@ -15,7 +15,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from sequences import DIRECTORIES, IMAGE, ROOT, Sequence, Step
+from sequences import DIRECTORIES, IMAGE, RIGHTS, ROOT, Sequence, Step
 from support import HERE, Case, eventually, run
 
 # The differences that are meant, as the manual lists them, and how a comparison allows for each.
@@ -27,13 +27,15 @@ MEANT = {
     "`update --memory`": "a container is stopped for it",
     "`cp` into a paused container": "it is not generated",
     "the default network": "only containers on other networks look up names",
-    "the `size` of a tmpfs volume": "it is not generated",
     "an empty volume with `o=bind`": "the image has no files at the mount points",
 }
 
-LOOK = """
+LOOK = RIGHTS + """
+echo "may have $(cat /sys/fs/cgroup/pids.max) processes"
 for mount in /m?; do
     [ -d "$mount" ] || continue
+    if mount -o remount,rw "$mount" 2>&-; then echo "mount $mount can be remounted"; fi
+    df -k "$mount" | awk '$2 == 8192 { print "mount " $6 " has 8M" }'
     find "$mount" -mindepth 1 | sort | sed 's/^/mount has /'
     grep -r . "$mount" 2>&- | sort | sed 's/^/mount reads /'
     if touch "$mount/.try" 2>&-; then rm "$mount/.try"; echo "mount $mount is writable"; fi
@@ -68,7 +70,14 @@ class Engine:
     def perform(self, step):
         """The lines to compare, and standard error."""
         done = self.docker(*step.words, text=step.input)
+        if step.settles:
+            eventually(lambda: self.has_settled(step.settles))
         return [f"$ {step}", *done.stdout.splitlines() * step.speaks, f"[{done.returncode}]"], done.stderr
+
+    def has_settled(self, name):
+        """Whether a container has exited for good, or runs again."""
+        state, restarts = self.docker("inspect", "-f", "{{.State.Status}} {{.RestartCount}}", name).stdout.split()
+        return state == "exited" or (state == "running" and restarts != "0")
 
     def look(self, names, hidden):
         """What is left, and what each container sees, without the lines that begin as in `hidden`."""
@@ -81,6 +90,7 @@ class Engine:
             networks = sorted(container["NetworkSettings"]["Networks"])
             lines.append(f"{name}: {state['Status']} {state['ExitCode'] * (state['Status'] != 'created')} {networks}")
             lines.append(f"{name}: mounted {[mount for mount in mounts if mount[1] != 'tmpfs']}")
+            lines.append(f"{name}: restarts {container['HostConfig']['RestartPolicy']['Name'] or 'no'}")
             if state["Status"] == "running":
                 is_limited = int(0 < container["HostConfig"]["Memory"] <= 256 << 20)
                 done = self.docker("exec", name, "sh", "-c", LOOK, "sh", str(is_limited), *names * bool(networks))

@@ -97,8 +97,8 @@ class Memory(Case):
         self.assertEqual(follow_remedy(line)[1], str(5 << 30))
 
     def test_the_first_member_is_like_the_others(self):
-        start("db", "")
-        start("sidecar", "--network container:db")
+        start("db", "--privileged")
+        start("sidecar", "--privileged --network container:db")
         self.assertEqual(sh("db", "pidof sleep | wc -w"), "1")
         # What a nested container engine does first.
         script = """
@@ -115,7 +115,7 @@ class Order(Case):
     def test_a_reader_cannot_write_until_a_writer_has_joined_it(self):
         run("docker run --rm -v data:/d busybox sh -c 'echo one >/d/log'")
         for name in ("first", "second"):
-            start(name, "-v data:/d:ro", "sh -c 'cd /d; exec tail -f log'")
+            start(name, "--privileged -v data:/d:ro", "sh -c 'cd /d; exec tail -f log'")
         self.assertEqual(kernels("first", "second"), 1)
         write = "dd if=/dev/zero of=$(grep ' /d ' /proc/mounts | cut -d' ' -f1) bs=4k seek=2000000 count=1 oflag=direct"
         for name in ("first", "second"):

@@ -12,11 +12,33 @@ NETWORKS = ["n1", "n2"]
 VOLUMES = {
     "v1": {},
     "v2": {},
-    "memory": {"type": "tmpfs", "device": "tmpfs", "o": "mode=1777"},
+    "memory": {"type": "tmpfs", "device": "tmpfs", "o": "mode=1777,size=8m"},
     "bound": {"type": "none", "device": f"{ROOT}/a/b", "o": "bind"},
 }
 # What a container with each limit holds, in MiB.
 HELD = {"64m": 40, "128m": 100, "256m": 220}
+POLICIES = ["no", "always", "unless-stopped", "on-failure", "on-failure:2"]
+# Each as an option, and as a key of a service.
+CONFINEMENTS = [
+    ("--cap-drop=ALL", {"cap_drop": ["ALL"]}),
+    ("--cap-drop=NET_RAW", {"cap_drop": ["NET_RAW"]}),
+    ("--cap-add=NET_ADMIN", {"cap_add": ["NET_ADMIN"]}),
+    ("--security-opt=no-new-privileges", {"security_opt": ["no-new-privileges:true"]}),
+    ("--pids-limit=200", {"pids_limit": 200}),
+    ("--device=/dev/kmsg", {"devices": ["/dev/kmsg:/dev/kmsg"]}),
+]
+# Prints a process's capabilities and devices, and which of the kernel's files it can change.
+RIGHTS = """
+grep -E '^(Cap(Prm|Eff|Bnd)|NoNewPrivs|Seccomp):' /proc/self/status
+echo devices $(ls /dev)
+for numbers in "c 1 3" "c 10 229" "b 7 0"; do
+    if mknod /dev/try $numbers 2>&-; then (true </dev/try) 2>&- && echo "opens $numbers"; rm /dev/try; fi
+done
+for path in / /proc/sys /proc/sysrq-trigger /sys /sys/firmware /sys/fs/cgroup; do
+    awk -v path=$path '$2 == path { mode = substr($4, 1, 2) } END { print path, mode }' /proc/mounts
+done
+if unshare -U true 2>&-; then echo "creates a user namespace"; fi
+"""
 COMPOSE = ["compose", "-p", "p", "-f", "-"]
 
 
@@ -28,6 +50,8 @@ class Step:
     input: str = ""
     # Whether its standard output is compared.
     speaks: bool = False
+    # The container whose restart policy is awaited afterwards.
+    settles: str = ""
 
     def __str__(self):
         return " ".join(["docker", *self.words, self.input]) if self.words else "look"
@@ -64,6 +88,9 @@ class Container:
     alias: str | None
     network: str
     is_read_only: bool
+    # With the size of its tmpfs, each asks for a restriction, and so is confined also while it is alone.
+    confinement: tuple | None
+    restart: str | None
 
     def options(self):
         # No name is looked up outside.
@@ -71,6 +98,7 @@ class Container:
         named = {"-m": self.limit, "--memory-swap": self.limit, "-u": self.user, "--hostname": self.hostname}
         for option, value in (named | {"--network-alias": self.alias}).items():
             words += [option, value] * bool(value)
+        words += [self.confinement[0]] if self.confinement else []
         return words + ["--read-only"] * self.is_read_only + [word for mount in self.mounts for word in mount.option()]
 
     def service(self):
@@ -87,7 +115,8 @@ class Container:
             "user": self.user,
             "hostname": self.hostname,
             "read_only": self.is_read_only,
-        }
+            "restart": self.restart,
+        } | (self.confinement[1] if self.confinement else {})
         return {key: value for key, value in keys.items() if value}
 
     def work(self, mark):
@@ -134,6 +163,8 @@ class Sequence:
             self.maybe(0.3, "x", "y"),
             self.random.choice(NETWORKS + NETWORKS[:1]),
             self.random.random() < 0.1,
+            self.maybe(0.4, *CONFINEMENTS),
+            self.maybe(0.4, *POLICIES),
         )
         self.names.append([made.name, made.hostname, made.alias])
         return made
@@ -148,7 +179,7 @@ class Sequence:
             self.add("volume", "create", *(f"--opt={key}={value}" for key, value in VOLUMES[name].items()), name)
         self.run_detached()
         actions = [self.run_detached, self.run_once] * 3 + [self.create, self.lock, self.lock, self.pause, self.update]
-        actions += [self.copy, self.connect, self.recreate, self.remove, self.restart, self.join]
+        actions += [self.copy, self.connect, self.recreate, self.remove, self.restart, self.join, self.exit]
         for _ in range(6):
             self.random.choice(actions)()
 
@@ -159,7 +190,8 @@ class Sequence:
         self.add("exec", container.name, "sh", "-c", container.work(self.mark()), speaks=True)
 
     def start(self, container, verb=("run", "-d")):
-        self.add(*verb, "--name", container.name, *container.options(), IMAGE, "sleep", "9000")
+        policy = ["--restart", container.restart] if container.restart else []
+        self.add(*verb, "--name", container.name, *policy, *container.options(), IMAGE, "sleep", "9000")
 
     def run_detached(self):
         container = self.container()
@@ -220,10 +252,20 @@ class Sequence:
     def restart(self):
         self.add(self.random.choice(["restart", "stop", "kill"]), self.pick().name)
 
+    def exit(self):
+        """A command that exits at its first run, and stays at its second."""
+        script = f"[ -e /ran ] && exec sleep 9000; touch /ran; exit {self.random.choice([0, 3])}"
+        policy = self.random.choice(POLICIES)
+        self.add("run", "-d", "--name", "once", "--restart", policy, IMAGE, "sh", "-c", script, settles="once")
+        self.add("inspect", "-f", "{{.State.Status}} {{.RestartCount}}", "once", speaks=True)
+        self.add("rm", "-f", "once")
+
     def join(self):
         kind, script = self.random.choice(
             [("network", "ls /sys/class/net | wc -l; pidof sleep"), ("pid", "pidof sleep | wc -w")]
         )
+        # It asks for no restriction, and is confined because it shares a VM.
+        script = RIGHTS + script
         self.add("run", "--rm", f"--{kind}", f"container:{self.pick().name}", IMAGE, "sh", "-c", script, speaks=True)
 
     def compose(self):

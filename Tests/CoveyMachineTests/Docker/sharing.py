@@ -105,7 +105,7 @@ class Sharing(Case):
 
     def test_a_crash_of_the_kernel_restarts_all_members_together(self):
         for name in "abc":
-            start(name, "-v data:/d --restart always", "sh -c 'hostname >>/d/starts; sync; echo up; sleep 900'")
+            start(name, "-v data:/d --restart always --privileged", "sh -c 'hostname >>/d/starts; sync; echo up; sleep 900'")
         start("sidecar", "--network container:c --restart always")
         eventually(lambda: run("docker logs c"))
         self.background("docker exec b sh -c 'echo c >/proc/sysrq-trigger'")

@@ -38,6 +38,9 @@ struct LongDockerAPITests {
     @Test("a container joins at any time, and gets its memory and its mounts")
     func joining() async throws { try await DockerClients.run("joining") }
 
+    @Test("a container has Docker's capabilities and devices beside others, and its restrictions hold")
+    func confinement() async throws { try await DockerClients.run("confinement") }
+
     @Test("watchers see every change in a bind mount, and the host's files are only read")
     func watching() async throws { try await DockerClients.run("watching") }
 

@@ -16,12 +16,12 @@ int covey_limit_devices(int cgroup, const struct covey_device_rule *rules, size_
 
 // The next three run between clone and execve, and allocate nothing. They return 0, or -1 with errno.
 
-// Mounts a detached tree at /dev, makes /sys read-only, and covers paths. Both lists end in NULL, and a path that does not
-// exist is skipped. The caller has its own mount namespace, and none of this propagates from it.
+// Mounts a detached tree at /dev, makes /sys read-only, and covers paths. Both lists end in NULL, and a path that does
+// not exist is skipped. The caller has its own mount namespace, and none of this propagates from it.
 int covey_cover_kernel_files(int devices, char *const *masked, char *const *read_only);
 
-// Refuses the system calls that would give a process with these capabilities more of them, or that reach state which the
-// whole kernel has in common. It needs CAP_SYS_ADMIN.
+// Refuses the system calls that would give a process with these capabilities more of them, or that reach state which
+// the whole kernel has in common. It needs CAP_SYS_ADMIN.
 int covey_filter_calls(uint64_t capabilities);
 
 // Reduces the bounding set, and so what root has after its next execve.

@@ -35,8 +35,8 @@ struct covey_program {
     uint64_t capabilities;
     int filters_calls;       // whether it gets covey_filter_calls
     int no_new_privileges;
-    // If the first is not NULL: the directory that becomes its /dev, and the lists of covey_cover_kernel_files. They apply
-    // to the mount namespace that it creates, or else to a copy of the one that it joins.
+    // If the first is not NULL: the directory that becomes its /dev, and the lists of covey_cover_kernel_files.
+    // They apply to the mount namespace that it creates, or else to a copy of the one that it joins.
     const char *devices;
     char *const *masked_paths;
     char *const *read_only_paths;

@@ -20,10 +20,12 @@ extension VirtualMachine {
     /// Marks Docker's policy `always`, which differs from `unless-stopped` only at a reboot.
     package static let restartsAlwaysLabel: String = "covey.docker.restart-always"
 
-    /// Whether a reboot of its host starts it even if its user has stopped it.
+    /// Whether a reboot of its host starts it even if its user has stopped it. A container whose ports or volumes another
+    /// has taken would run without them, and stays down.
     package var startsAtBoot: Bool {
         spec.startAtBoot
             || metadata.labels[Self.restartsAlwaysLabel] != nil && spec.restart == .always
                 && spec.onHostShutdown == nil && status.startedAt != nil
+                && spec.unclaimedPorts.isEmpty && spec.unclaimedVolumes.isEmpty
     }
 }

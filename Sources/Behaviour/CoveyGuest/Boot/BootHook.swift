@@ -2,12 +2,13 @@ internal import CoveyGuestProtocol
 internal import CoveyModel
 internal import Glibc
 
-/// An image's own service in a VM without an init: `/etc/covey/boot` runs as root, beside the VM's command.
+/// An image's own service in a VM without an init: `/etc/covey/boot` runs as root, beside the VM's command. A
+/// confined container could write that file, and so has none.
 enum BootHook {
     private static let path = "/etc/covey/boot"
 
     static func start(_ defaults: ProgramDefaults) {
-        guard getpid() == 1, access(path, X_OK) == 0 else { return }
+        guard getpid() == 1, defaults.confinement?.isActive != true, access(path, X_OK) == 0 else { return }
         let program = Program(arguments: ["/bin/sh", "-c", "exec \(path) >/dev/console 2>&1"])
         do throws(LaunchFailure) {
             let launched = try launch(

@@ -220,7 +220,8 @@ package struct MachineBoot {
 
     /// Lets the kernel load what is asked of it (a file system, a kind of link) also where the image has no modprobe.
     private static func useToolsModprobe() {
-        guard !fileExists("/sbin/modprobe"), !fileExists("/usr/sbin/modprobe"), fileExists("\(toolPrograms)/modprobe")
+        guard !fileExists("/sbin/modprobe"), !fileExists("/usr/sbin/modprobe"), fileExists("\(toolPrograms)/modprobe"),
+            !ModuleLoader.isApart
         else { return }
         attempt { () throws(SystemError) in
             let setting = try openFile("/proc/sys/kernel/modprobe", .writeOnly)

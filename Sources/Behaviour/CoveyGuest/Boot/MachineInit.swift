@@ -100,6 +100,11 @@ package final class MachineInit: MachineDuties {
         if let identity = configuration.identity { try MachineIdentity.renew(identity) }
         if let clock = configuration.clock { try setClock(clock) }
         let hasInit = if case .imageInit = configuration.purpose { true } else { false }
+        guard !hasInit || configuration.limits == nil else {
+            throw CoveyError(
+                .unsupported, "an image's own init cannot be confined", remedy: "specify a command to run instead")
+        }
+        try ReadOnlyInit.check(configuration)
         try MountLayout.build(configuration, hasInit: hasInit)
         makeWorkingDirectories(configuration)
         attempt(MachineNetwork.loopback)
@@ -115,6 +120,9 @@ package final class MachineInit: MachineDuties {
         do throws(SystemError) {
             if let path = configuration.runtime?.dockerSocket { try GuestAccept.listen(at: .socket(path)) }
             if configuration.runtime?.readOnlyRoot == true { try MountLayout.setRoot(readOnly: true) }
+            let isConfined: Bool =
+                configuration.startsConfined && configuration.runtime?.confinement?.privileged != true
+            if isConfined, Membership.current == nil { try ModuleLoader.setApart() }
         } catch { throw error.coveyError }
         switch configuration.purpose {
         case .program, .idle:
@@ -262,6 +270,7 @@ package final class MachineInit: MachineDuties {
             if KernelArguments.own.endsByReset, InitNotification.speaks(path) {
                 attempt { () throws(SystemError) in try SystemdEnd().prepare() }
             }
+            if configuration.runtime?.readOnlyRoot == true { try ReadOnlyInit.prepare() }
             let trusted = trust?.prepareInit() ?? []
             var ends: [Int32] = [-1, -1]
             try check("pipe2") { covey_pipe2(&ends, O_CLOEXEC) }

@@ -34,11 +34,12 @@ enum MachineDisks {
         }
         guard mount.content == .ext4 || mount.content == .memory else { return }
         let seed = VolumeSeed(
-            path: mount.path, copiesContent: mount.serial != GuestMount.scratchSerial, repeats: mount.seedsWhenEmpty)
+            path: mount.path, copiesContent: mount.serial != GuestMount.scratchSerial, repeats: mount.seedsWhenEmpty,
+            skipsImage: mount.skipsImage)
         if (try? FileFacts(mount.path))?.kind == .folder, access(mount.path, W_OK) == 0 { try seed.run() }
         guard mount.readOnly else { return }
         do throws(SystemError) {
-            if mount.seedsWhenEmpty { try seed.showImageIfNew() }
+            if mount.seedsWhenEmpty, !mount.skipsImage { try seed.showImageIfNew() }
             try MountLayout.makeReadOnly(mount.path)
         } catch { throw error.coveyError }
     }

@@ -13,9 +13,11 @@ enum MountLayout {
         if !hasInit {
             prepareContainer()
             // Before a volume is seeded, whose page cache would fill the VM's room.
-            do throws(SystemError) { try configuration.limits.map(MemberGroup.limitFirst) } catch {
-                throw error.coveyError
-            }
+            do throws(SystemError) {
+                if let limits = configuration.limits {
+                    try MemberGroup.limitWorkload(to: limits, processes: configuration.runtime?.confinement?.pidsLimit)
+                }
+            } catch { throw error.coveyError }
         }
         var steps: [(path: String, disk: GuestMount?, tmpfs: TmpfsMount?)] = []
         for disk in configuration.mounts { steps.append((resolvedPath(disk.path), disk, nil)) }
@@ -47,8 +49,12 @@ enum MountLayout {
 
     /// Makes one mount read-only, and leaves the other mounts of its file system.
     static func makeReadOnly(_ path: String) throws(SystemError) {
-        try mountFileSystem(
-            "none", nil, path, COVEY_MOUNT_REMOUNT | COVEY_MOUNT_BIND | COVEY_MOUNT_READ_ONLY | COVEY_MOUNT_NO_DEV)
+        var facts: statvfs = statvfs()
+        try check("statvfs", path) { statvfs(path, &facts) }
+        // These two flags have the same bits in both calls.
+        let kept: UInt = UInt(facts.f_flag) & (COVEY_MOUNT_NO_SUID | COVEY_MOUNT_NO_EXEC)
+        let flags: UInt = COVEY_MOUNT_REMOUNT | COVEY_MOUNT_BIND | COVEY_MOUNT_READ_ONLY | COVEY_MOUNT_NO_DEV
+        try mountFileSystem("none", nil, path, flags | kept)
     }
 
     /// Changes what is mounted at a path. If that is `/run`, the agent's files stay visible below it.

@@ -15,6 +15,8 @@ struct VolumeSeed {
     let copiesContent: Bool
     /// Whether a volume that was used before is seeded again while it is empty.
     var repeats = false
+    /// Whether it only loses its `lost+found`.
+    var skipsImage: Bool = false
 
     private var marker: String { "\(path)/.covey-seeding" }
 
@@ -64,7 +66,7 @@ struct VolumeSeed {
     }
 
     private func fill(from source: String, isFirstUse: Bool) throws {
-        guard let facts = try? FileFacts(source), facts.kind == .folder else { return }
+        guard !skipsImage, let facts = try? FileFacts(source), facts.kind == .folder else { return }
         // A bare mount point must not undo the owner that a setup container has given an empty volume.
         if !isFirstUse, facts.user == 0, try listFolder(source).isEmpty { return }
         if copiesContent, try !listFolder(source).isEmpty { try copy(source) }

@@ -21,6 +21,8 @@ struct ProgramDefaults {
     var oomKills: OOMWatch?
     /// Nil for a VM without shares.
     var watches: WatchService?
+    /// Nil for the agent's own helpers, and for a VM that is no container.
+    var confinement: WorkloadConfinement?
     /// Nil for the agent's own helpers.
     var trust: GuestTrust?
     /// ``environment`` without the secrets.
@@ -33,7 +35,8 @@ struct ProgramDefaults {
 
     /// The same limits and namespace, without the image's environment, user and directory.
     var bare: ProgramDefaults {
-        ProgramDefaults(resetsOOMScore: resetsOOMScore, limits: limits, main: main, watches: watches)
+        ProgramDefaults(
+            resetsOOMScore: resetsOOMScore, limits: limits, main: main, watches: watches, confinement: confinement)
     }
 }
 
@@ -55,6 +58,7 @@ extension ProgramDefaults {
                 noInit: runtime.noInit, needsNamespace: configuration.hidesOtherProcesses,
                 group: configuration.limits == nil ? nil : MemberGroup.workload)
         }
+        confinement = WorkloadConfinement(configuration)
         self.resetsOOMScore = resetsOOMScore
     }
 
@@ -131,6 +135,13 @@ func launch(_ request: GuestExecRequest, _ defaults: ProgramDefaults) throws(Lau
         limits: defaults.limits, watches: defaults.watches)
     defaults.main?.place(&spawn)
     do throws(LaunchFailure) {
+        // Outside the command's namespace it would see the other containers.
+        if defaults.main != nil, spawn.namespace == nil, !defaults.isIdle, request.id != mainExecID,
+            defaults.confinement?.isActive == true
+        {
+            throw LaunchFailure(125, "the container's command has exited")
+        }
+        try defaults.confinement?.apply(to: &spawn, isPrivileged: program.privileged)
         let started =
             if let main = defaults.main(for: request) { try main.start(spawn) } else { try spawn.start() }
         return LaunchedProgram(

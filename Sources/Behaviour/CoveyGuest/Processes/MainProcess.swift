@@ -1,4 +1,5 @@
 internal import CCovey
+internal import CoveyModel
 internal import CoveySystem
 internal import Glibc
 
@@ -34,10 +35,8 @@ final class MainProcess {
         process.namespace = namespace
         process.seesOwnGroup = group != nil
         // A fork's hooks run while the workload is frozen.
-        guard let group, group.read("cgroup.freeze").trimmed == "0" else { return }
-        // A cgroup that hands its controllers down takes no process, as under a nested container engine.
-        let isDivided = !group.read("cgroup.subtree_control").trimmed.isEmpty
-        process.group = isDivided ? first.flatMap(MemberGroup.init(of:)) : group
+        guard let group, !group.isFrozen else { return }
+        process.group = group.isDivided ? first.flatMap(MemberGroup.init(of:)) : group
     }
 
     /// Starts the command. ``release()`` must follow when it has exited or failed to start.
@@ -59,6 +58,7 @@ final class MainProcess {
             try shareMounts()
             try startInit(for: command)
             command.namespace = namespace
+            command.cover = nil
         }
         return try command.start()
     }
@@ -73,12 +73,18 @@ final class MainProcess {
     }
 
     private func startInit(for command: Spawn) throws(LaunchFailure) {
-        let started = try Spawn(
+        var process: Spawn = Spawn(
             candidates: ["/proc/self/exe"], arguments: ["covey-init", MainProcess.initArgument],
             environment: command.environment, directory: "/", identity: command.identity,
             descriptors: command.descriptors, createsNamespace: true, group: command.group,
             seesOwnGroup: command.seesOwnGroup
-        ).start()
+        )
+        // A process can open /proc/1/fd only if it has all of the init's capabilities, also one that is confined later.
+        if group != nil { process.capabilities = command.capabilities ?? Confinement().capabilities }
+        process.filtersCalls = command.filtersCalls
+        process.noNewPrivileges = command.noNewPrivileges
+        process.cover = command.cover
+        let started: (pid: Int32, pidfd: Int32) = try process.start()
         (initProcess, namespace) = (started.pid, started.pidfd)
         first = started.pid
         // The kernel gives /proc/PID/fd to the user at the end of the exec, after it has resumed this process.

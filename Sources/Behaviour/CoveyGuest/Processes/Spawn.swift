@@ -5,6 +5,14 @@ internal import Glibc
 
 /// A process to start, with everything resolved.
 struct Spawn {
+    /// What a confined process sees of the kernel's files.
+    struct Cover {
+        /// The directory that becomes its `/dev`.
+        let devices: String
+        let maskedPaths: [String]
+        let readOnlyPaths: [String]
+    }
+
     /// Paths to execute, tried in order.
     var candidates: [String]
     var arguments: [String]
@@ -27,6 +35,12 @@ struct Spawn {
     var seesOwnGroup = false
     /// Answers its calls of `inotify_add_watch`; nil leaves them to the kernel.
     var watches: WatchService?
+    /// A bit for each capability that it can have; nil is all.
+    var capabilities: UInt64?
+    var filtersCalls: Bool = false
+    var noNewPrivileges: Bool = false
+    /// Unless it creates a namespace, this gives it a copy of the mount namespace that it joins.
+    var cover: Cover?
 
     /// Starts the process. The caller owns the pidfd.
     func start() throws(LaunchFailure) -> (pid: Int32, pidfd: Int32) {
@@ -40,6 +54,10 @@ struct Spawn {
         plan.namespace_pidfd = namespace ?? -1
         plan.sees_own_cgroup = seesOwnGroup ? 1 : 0
         plan.watch_channel = watches?.channel ?? -1
+        plan.limits_capabilities = capabilities == nil ? 0 : 1
+        plan.capabilities = capabilities ?? UInt64.max
+        plan.filters_calls = filtersCalls ? 1 : 0
+        plan.no_new_privileges = noNewPrivileges ? 1 : 0
         plan.cgroup = -1
         if let group {
             do throws(SystemError) {
@@ -68,7 +86,7 @@ struct Spawn {
                                 plan.group_count = groups.count
                                 plan.limits = rlimits.baseAddress
                                 plan.limit_count = rlimits.count
-                                return covey_guest_spawn(&plan, &pidfd)
+                                return spawn(&plan, &pidfd)
                             }
                         }
                     }
@@ -77,6 +95,20 @@ struct Spawn {
         }
         guard pid > 0 else { throw explain(plan.failed_stage, errno) }
         return (pid, pidfd)
+    }
+
+    private func spawn(_ plan: inout covey_program, _ pidfd: inout Int32) -> Int32 {
+        guard let cover else { return covey_guest_spawn(&plan, &pidfd) }
+        return withStrings(cover.maskedPaths) { masked -> Int32 in
+            withStrings(cover.readOnlyPaths) { readOnly -> Int32 in
+                cover.devices.withCString { devices -> Int32 in
+                    plan.devices = devices
+                    plan.masked_paths = UnsafePointer(masked)
+                    plan.read_only_paths = UnsafePointer(readOnly)
+                    return covey_guest_spawn(&plan, &pidfd)
+                }
+            }
+        }
     }
 
     private func explain(_ stage: Int32, _ failure: Int32) -> LaunchFailure {
@@ -92,6 +124,7 @@ struct Spawn {
         case COVEY_PROGRAM_FOLDER: return LaunchFailure(125, "directory \(directory): \(reason)")
         case COVEY_PROGRAM_USER: return LaunchFailure(125, "user \(identity.name): \(reason)")
         case COVEY_PROGRAM_TERMINAL: return LaunchFailure(125, "terminal: \(reason)")
+        case COVEY_PROGRAM_CONFINEMENT: return LaunchFailure(125, "cannot confine the container: \(reason)")
         case COVEY_PROGRAM_LIMITS:
             let list = limits.map(\.description).joined(separator: ", ")
             return LaunchFailure(125, "ulimit \(list): \(reason); nofile is at most the sysctl fs.nr_open")

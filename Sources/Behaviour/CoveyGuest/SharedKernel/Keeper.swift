@@ -34,7 +34,10 @@ enum Keeper {
         try MemberGroup.keeper.enter()
         try writeSetting("/proc/self/oom_score_adj", "-1000")
         try check("unshare") { covey_unshare(COVEY_NAMESPACE_MOUNT) }
+        let volumes: [String] = MemoryVolume.present
+        try MemoryVolume.carry(volumes)
         try leaveImage()
+        for serial in volumes { try MemoryVolume(serial: serial).provide() }
         _ = covey_close_inherited()
         let port = try MachineBoot.awaitThing("the keeper's channel") {
             for bridge in DeviceBridge.all { attempt(bridge.scan) }

@@ -17,8 +17,16 @@ struct MemberGroup: Equatable {
     /// What the first member's agent may use beside its workload.
     private static let agentMemory = ByteCount.mebibytes(32)
 
-    /// Where the first member's processes are, apart from its agent; nil if they have no group of their own.
-    static var workload: MemberGroup? { fileExists(firstWorkload.path) ? firstWorkload : nil }
+    /// Where this member's processes are, apart from its agent; nil if they have no group of their own.
+    static var workload: MemberGroup? {
+        let group: MemberGroup = Membership.current?.group.child("workload") ?? firstWorkload
+        return fileExists(group.path) ? group : nil
+    }
+
+    /// For the first member: whether another container is in its kernel. A guest for a copy has no workload.
+    static var firstHasNeighbours: Bool {
+        kernel.children.contains { $0 != first && fileExists($0.child("workload").path) }
+    }
 
     /// The group that limits this agent's workload; nil if it has the whole VM.
     static var own: MemberGroup? { workload ?? Membership.current?.group }
@@ -53,15 +61,26 @@ struct MemberGroup: Equatable {
         try limit(to: member)
     }
 
-    /// Limits the calling agent and the workload that it is about to start.
-    static func limitFirst(to member: GuestMember) throws(SystemError) {
+    /// Gives the calling agent, and the workload that it is about to start, a group each within the member's.
+    static func limitWorkload(to member: GuestMember, processes: Int64?) throws(SystemError) {
         var whole = member
         whole.memory = ByteCount(member.memory.bytes + agentMemory.bytes)
-        try MemberGroup(creating: whole).handDownControllers()
-        for child in [firstAgent, firstWorkload] { try makeFolder(child.path, mode: 0o755) }
-        try firstWorkload.limit(to: member)
-        try firstAgent.enter()
+        let parent: MemberGroup
+        if let joined = Membership.current?.group { parent = joined } else { parent = try MemberGroup(creating: whole) }
+        let workload: MemberGroup = parent.child("workload")
+        for group in [parent.child("agent"), workload] { try makeFolder(group.path, mode: 0o755) }
+        try parent.child("agent").enter()
+        try parent.handDownControllers()
+        try workload.limit(to: member)
+        if let processes { try workload.set("pids.max", "\(processes)") }
     }
+
+    func child(_ name: String) -> MemberGroup { MemberGroup(path: "\(path)/\(name)") }
+
+    var isFrozen: Bool { read("cgroup.freeze").trimmed == "1" }
+
+    /// Whether it hands its controllers down and so takes no process, as under a nested container engine.
+    var isDivided: Bool { !read("cgroup.subtree_control").trimmed.isEmpty }
 
     private func limit(to member: GuestMember) throws(SystemError) {
         try set("memory.max", "\(member.memory.bytes)")

@@ -15,6 +15,8 @@ struct MemberStart {
         let port = try MachineBoot.awaitThing("the channel \(member.name)") { MachineBoot.port(named: member.name) }
         let channel = try openFile(port, [.readWrite, .nonBlocking]).release()
         let group = try MemberGroup(creating: member)
+        // Only its agent learns which of them are tmpfs volumes.
+        try MemoryVolume.carry(member.disks)
         let sharedMemory = try member.ipc.map(cloneSharedMemory)
         let outside = try RouteSocket()
         try enter("net", of: member.network, orCreate: COVEY_NAMESPACE_NETWORK)
@@ -56,8 +58,10 @@ struct MemberStart {
 
     /// Enters a namespace of a member's command, which follows its agent and may have a PID namespace of its own.
     static func enter(_ kind: String, of name: String) throws {
-        let workload = name == GuestMember.first ? MemberGroup.workload : nil
-        guard let process = workload?.processes.min() ?? MemberGroup(name).processes.prefix(2).last else {
+        let workload: MemberGroup = MemberGroup(name).child("workload")
+        // The agent's own PID namespace would show more than the member's processes.
+        let others: [Int32] = kind == "pid" && fileExists(workload.path) ? [] : MemberGroup(name).processes
+        guard let process = workload.processes.min() ?? others.prefix(2).last else {
             throw CoveyError(.conflict, "the container whose \(kind) namespace it joins has stopped")
         }
         let file = try openFile("/proc/\(process)/ns/\(kind)", .readOnly)

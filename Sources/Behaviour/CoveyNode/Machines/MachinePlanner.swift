@@ -171,7 +171,7 @@ package struct MachinePlanner: Sendable {
             // The suspend was taken back when the memory was kept already.
             if status.suspended != nil, end == .stopped || end == .suspended { return .start(.kept) }
             if end == .hostDown && (!spec.removeWhenStopped || status.suspended != nil) {
-                return spec.onHostShutdown == .stayDown ? .nothing : .start(.boot)
+                return spec.onHostShutdown == .stayDown || spec.staysDownByPolicy(status) ? .nothing : .start(.boot)
             }
             // The guard kills an HA VM whose node is cut off, also while it starts.
             let mayBeFenced =

@@ -41,8 +41,14 @@ package final class ExecChannels: Sendable {
     func describe(_ machine: MachineID, _ exec: String, as program: Program, timeout: Duration? = nil) async throws
         -> [String]
     {
+        // The records of all execs are listed in one message.
+        var room: Int = 128 << 10
+        let listed: ArraySlice<String> = program.arguments.prefix { argument in
+            room -= argument.utf8.count + 1
+            return room >= 0
+        }
         let subject = Journal.Subject(
-            arguments: program.arguments, startedAt: clock.now(), user: program.user, terminal: program.terminal,
+            arguments: Array(listed), startedAt: clock.now(), user: program.user, terminal: program.terminal,
             deadline: timeout.map { clock.now().advanced(by: $0) })
         return try await pool.run { [layout] in
             try Journal(folder: layout.journal(machine, exec: exec)).describe(subject)

@@ -26,6 +26,9 @@ extension NodeAgent {
         if request.timeout != nil || request.isLogin, !session.hello.abilities.contains(.sandboxes) {
             throw CoveyError.agentTooOld(to: "run a command with a timeout or as a login")
         }
+        if request.program.hasLongArguments, !session.hello.abilities.contains(.confinement) {
+            throw CoveyError.agentTooOld(to: "run a command with such long arguments")
+        }
         try await channels.prune(
             channels.describe(machine, request.id, as: request.program, timeout: request.timeout), of: machine)
         var request = request

@@ -4,7 +4,7 @@ internal import CoveyRepositories
 internal import CoveySystem
 internal import CoveyVMM
 
-/// Prepares a run for the VMs that may join it, and shows with whom it shares its kernel.
+/// Prepares a run for the VMs that may join it, confines it, and shows with whom it shares its kernel.
 struct KernelHook: PrestartHook, GuestConfigurationHook, ReconcileHook {
     let vm: MachineContext
     let machines: NodeMachines
@@ -12,7 +12,9 @@ struct KernelHook: PrestartHook, GuestConfigurationHook, ReconcileHook {
     func prestart(_ launch: inout Launch) async throws {
         let seat = launch.seat
         let hasMounts = !launch.machine.spec.declaredVolumes.isEmpty || !launch.machine.spec.shares.isEmpty
-        launch.plan.expectsMembers = launch.plan.acceptsMembers && (seat.hasGroup || hasMounts)
+        // A sidecar with a bind mount can come at any time, except to a job without a name.
+        let isTransient: Bool = launch.machine.spec.kernelSharing?.isTransient == true
+        launch.plan.expectsMembers = launch.plan.acceptsMembers && (seat.hasGroup || hasMounts || !isTransient)
         // The guest's cgroups have the exact limits.
         if let limit = launch.plan.cpuLimit, launch.plan.room.bytes > 0, seat.hasGroup || hasMounts {
             launch.plan.cpuLimit = max(limit, Double(launch.plan.cpus))
@@ -25,10 +27,29 @@ struct KernelHook: PrestartHook, GuestConfigurationHook, ReconcileHook {
     func configure(
         _ configuration: inout GuestConfiguration, of machine: VirtualMachine, abilities: GuestAbilities
     ) async throws {
-        guard machine.spec.kernelSharing != nil, let run = vm.run, run.member == nil else { return }
-        let hasRoom = try await RunRecord.read(of: vm.id, on: vm.node)?.room != nil
-        // An older daemon may have launched it.
-        if !hasRoom, try await RunMounts.read(vm.id, run.generation, on: vm.node)?.hasGroup != true { return }
+        guard let run = vm.run else { return }
+        let hasJoined: Bool = run.member != nil
+        var hasRoom: Bool = false
+        var hasGroup: Bool = hasJoined
+        if machine.spec.kernelSharing != nil, !hasJoined {
+            hasRoom = try await RunRecord.read(of: vm.id, on: vm.node)?.room != nil
+            hasGroup = try await RunMounts.read(vm.id, run.generation, on: vm.node)?.hasGroup == true
+        }
+        let options: Confinement = machine.spec.runtime?.confinement ?? Confinement()
+        if !abilities.contains(.confinement) {
+            let skipsImage: Bool = machine.spec.runtime?.unseededPaths.isEmpty == false
+            if options.restrictsAlone || skipsImage || hasGroup && !options.privileged {
+                throw CoveyError.agentTooOld(
+                    to: "confine a container",
+                    remedy: hasJoined
+                        ? "stop the containers of the VM that it joins, and start them again"
+                        : "import the kernel again: covey kernel import")
+            }
+            // Such an agent can give only the first member a cgroup.
+            if hasJoined { return }
+        }
+        guard hasRoom || hasGroup || options.restrictsAlone else { return }
+        configuration.startsConfined = hasGroup || options.appliesAlone
         configuration.hidesOtherProcesses = true
         configuration.limits = GuestMember(named: GuestMember.first, machine.spec)
     }

@@ -116,6 +116,7 @@ final class VolumeDisks: Sendable {
                 guest.path = view.path
                 guest.subpath = view.subpath
                 guest.readOnly = view.readOnly
+                guest.skipsImage = machine.spec.runtime?.unseededPaths.contains(view.path) == true
                 mounts.append(guest)
             }
         }

@@ -54,11 +54,8 @@ package struct ComposeCheck: Sendable {
         }
         for (name, volume) in section("volumes") where volume["external"] != .bool(true) {
             found += try await check("volumes.\(name)") {
-                let options = try VolumeOptions(Fields(volume), name: "driver", options: "driver_opts")
-                guard case .tmpfs(let flags) = options.kind, flags.contains(where: { $0.hasPrefix("size=") }) else {
-                    return []
-                }
-                return ["its size is not enforced: what a container writes to it counts against that one's memory"]
+                try VolumeOptions(Fields(volume), name: "driver", options: "driver_opts").checkEnforced()
+                return []
             }
         }
         return found

@@ -5,7 +5,7 @@ internal import CoveyModel
 struct ComposeService {
     /// The fields of `HostConfig` whose value matters only as it is written, by their keys in a service.
     private static let hostFields = [
-        "blkio_config": "BlkioDeviceReadBps", "cap_drop": "CapDrop", "cgroup": "CgroupnsMode",
+        "blkio_config": "BlkioDeviceReadBps", "cap_add": "CapAdd", "cap_drop": "CapDrop", "cgroup": "CgroupnsMode",
         "cgroup_parent": "CgroupParent",
         "cpu_count": "CpuCount", "cpu_percent": "CpuPercent", "cpu_rt_period": "CpuRealtimePeriod",
         "cpu_rt_runtime": "CpuRealtimeRuntime", "cpu_shares": "CpuShares", "cpuset": "CpusetCpus",

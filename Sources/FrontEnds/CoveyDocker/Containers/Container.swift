@@ -6,7 +6,7 @@ internal import CoveyModel
 /// A VM as Docker's clients see it.
 struct Container: Sendable {
     /// Holds what a client has sent that the spec has no place for, and the image's part of the configuration.
-    static let annotation = "docker"
+    static let annotation: String = MachineSpec.containerAnnotation
     /// Holds the fields of `HostConfig` that were updated, as JSON.
     static let updatesLabel = "covey.docker.updates"
 

@@ -28,6 +28,14 @@ struct ContainerCreation {
             request.warnings.append("host-gateway answers only after covey network set NETWORK --host-access")
         }
         request.vm.name = call["name"].map { String($0.trimmingPrefix("/")) }
+        if request.vm.name == nil, request.vm.removeWhenStopped, try body.flag("AttachStdout") {
+            request.vm.runtimeOptions.kernelSharing?.isTransient = true
+        }
+        if let selector = request.vm.predecessorLabels,
+            let old = try await client.machines.list(labels: selector).max(by: { $0.metadata.id < $1.metadata.id })
+        {
+            request.vm.keepRestrictions(of: old.spec)
+        }
         if let wanted = request.vm.networks { request.vm.networks = try await call.resolve(wanted) }
         for link in Set(request.links).sorted() { try await add(link: link, to: &request.vm) }
         try await checkName(request.vm.name)

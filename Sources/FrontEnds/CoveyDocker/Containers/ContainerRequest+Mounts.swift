@@ -74,7 +74,7 @@ extension ContainerRequest {
                 throw CoveyError(.invalid, "a subpath must be within a named volume", remedy: "name one, and omit ..")
             }
             if !driver.given.isEmpty, volumeOptions[source] == nil { volumeOptions[source] = driver }
-            if try options.flag("NoCopy") { try check(option: "nocopy") }
+            if try options.flag("NoCopy") { vm.runtimeOptions.unseededPaths.append(Self.clean(path)) }
             steps.volumeLabels[source] = try options.markedLabels()
             try add(volume: source, subpath, at: path, readOnly: readOnly)
             volumeOptions[""] = nil
@@ -84,6 +84,7 @@ extension ContainerRequest {
                 options.positive("SizeBytes").map { "size=\($0)" },
                 options.positive("Mode").map { "mode=\(String($0, radix: 8))" }, readOnly ? "ro" : nil,
             ]
+            try options.refuse("Options", because: "give them with --tmpfs PATH:OPTIONS")
             vm.runtimeOptions.tmpfs.append(TmpfsMount(path: Self.clean(path), options: words.compactMap(\.self)))
         case let other: throw CoveyError.refusing("the mount type \"\(other)\"", "use bind, volume or tmpfs")
         }
@@ -96,7 +97,8 @@ extension ContainerRequest {
         }
         guard parts.count > 1 else { return try add(volume: "", at: bind, readOnly: false) }
         let options = parts.dropFirst(2).flatMap { $0.split(separator: ",") }.map(String.init)
-        for option in options { try check(option: option) }
+        for option in options where option != "nocopy" { try check(option: option) }
+        if options.contains("nocopy") { vm.runtimeOptions.unseededPaths.append(Self.clean(parts[1])) }
         if bind.hasPrefix("/") {
             try add(share: parts[0], at: parts[1], readOnly: options.contains("ro"), creates: true, sockets)
         } else {
@@ -104,8 +106,7 @@ extension ContainerRequest {
         }
     }
 
-    private mutating func check(option: String) throws {
-        if option == "nocopy" { return warnings.append("nocopy has no effect: a new volume gets the image's files") }
+    private func check(option: String) throws {
         guard !["ro", "rw", "z", "Z", "cached", "delegated", "consistent", "private", "rprivate"].contains(option)
         else { return }
         throw CoveyError.refusing("the mount option \(option)", "use ro or rw; mounts do not propagate between kernels")
@@ -122,7 +123,9 @@ extension ContainerRequest {
             vm.runtimeOptions.dockerSocket = Self.clean(path)
             return
         }
-        if Self.clean(source) == Self.clean(path), HostOptions.isProvided(device: Self.clean(path)) { return }
+        if Self.clean(source) == Self.clean(path), HostOptions.isProvided(device: Self.clean(path)) {
+            return boundDevices.append(Self.clean(path))
+        }
         for (directory, own) in Self.provided where "\(Self.clean(path))/".hasPrefix("\(directory)/") {
             // A file of the user's in these would be missed.
             guard Self.clean(path) == directory || directory.hasSuffix("modules") else { continue }
@@ -144,12 +147,14 @@ extension ContainerRequest {
         guard !isMounted(path) else { return }
         let path = Self.clean(path)
         if case .bind(let directory, let isReadOnly)? = volumeOptions[volume]?.kind {
+            try volumeOptions[volume]?.checkEnforced()
             if !volume.isEmpty { boundVolumes[path] = volume }
             return try add(
                 share: directory, subpath.unlessEmpty, at: path, readOnly: readOnly || isReadOnly, creates: false, [])
         }
         if volume.isEmpty, case .tmpfs(let flags)? = volumeOptions[volume]?.kind {
-            return vm.runtimeOptions.tmpfs.append(TmpfsMount(path: path, options: ["exec"] + flags))
+            let options: [String] = ["exec"] + flags + (readOnly ? ["ro"] : [])
+            return vm.runtimeOptions.tmpfs.append(TmpfsMount(path: path, options: options))
         }
         if steps.volumeLabels[volume] == nil { steps.volumeLabels[volume] = [dockerLabel: ""] }
         var view = VolumeView(mount: path, subpath: subpath, path: path, readOnly: readOnly)

@@ -14,6 +14,8 @@ struct ContainerRequest {
     var joined: [(namespace: WritableKeyPath<KernelSharing, MachineID?>, container: String)] = []
     /// Host directories that are created if they are missing.
     var directories: [String] = []
+    /// The VM's devices that a bind mount names.
+    var boundDevices: [String] = []
     /// `CONTAINER[:ALIAS]`.
     var links: [String] = []
     /// The options of named volumes: those that exist, and those that the request gives for creating them.
@@ -53,7 +55,9 @@ struct ContainerRequest {
         try addNetworks()
         try addPorts()
         try addResolver()
-        try save(entrypoint: addProcess(), imageID: id)
+        let entrypoint: [String] = try addProcess()
+        try addConfinement()
+        try save(entrypoint: entrypoint, imageID: id)
     }
 
     /// What the processes may use.
@@ -74,6 +78,11 @@ struct ContainerRequest {
             throw CoveyError(
                 .invalid, "invalid restart policy \(other)", remedy: "use no, always, on-failure or unless-stopped")
         }
+    }
+
+    /// Whether a reboot starts it even after a stop, which tells `always` from `unless-stopped`.
+    static func restartsAlways(in host: Fields) throws -> Bool {
+        try host.object("RestartPolicy").text("Name") == "always"
     }
 
     private mutating func addNamespace(
@@ -135,6 +144,7 @@ struct ContainerRequest {
 
     private mutating func addLifecycle() throws {
         vm.restart = try Self.restartPolicy(in: host)
+        if try Self.restartsAlways(in: host) { vm.labels[VirtualMachine.restartsAlwaysLabel] = "" }
         vm.removeWhenStopped = try host.flag("AutoRemove")
         vm.runtimeOptions.stopSignal = try body.text("StopSignal")
         vm.stopTimeout = try body.number("StopTimeout").map(Duration.init(stopSeconds:))

@@ -87,7 +87,13 @@ enum ContainerRoutes {
         try body.refuse(
             "NanoCpus", "CpuQuota", "CpuPeriod", "Ulimits",
             because: "use covey vm set --cpus, or create the container again")
+        try body.refuse("PidsLimit", "Devices", "DeviceCgroupRules", because: "create the container again")
         change.restart = try ContainerRequest.restartPolicy(in: body)
+        if try ContainerRequest.restartsAlways(in: body) {
+            change.labels[VirtualMachine.restartsAlwaysLabel] = ""
+        } else if change.restart != nil {
+            change.removedLabels = [VirtualMachine.restartsAlwaysLabel]
+        }
         change.memory = try ContainerRequest.memoryLimit(in: body).map {
             container.addsKernelMemory ? $0.withGuestKernel : $0
         }
@@ -98,7 +104,7 @@ enum ContainerRoutes {
         if change.restart == nil { updates["RestartPolicy"] = nil }
         if !updates.isEmpty {
             let all = JSONValue.object(container.updates.merging(updates) { $1 })
-            change.labels = [Container.updatesLabel: try all.encoded()]
+            change.labels[Container.updatesLabel] = try all.encoded()
         }
         if !change.isEmpty { _ = try await call.client.machines.update(container.vm, change) }
         try await call.reply(fields: ["Warnings": warnings])

@@ -9,30 +9,30 @@ enum HostOptions {
         "Mounts", "NanoCpus", "NetworkMode", "PortBindings", "PublishAllPorts", "ReadonlyRootfs", "RestartPolicy",
         "ShmSize", "StorageOpt", "Sysctls", "Tmpfs", "Ulimits", "Dns", "DnsOptions", "DnsSearch", "GroupAdd",
         "VolumesFrom", "VolumeDriver", "IpcMode", "PidMode", "UTSMode", "Devices",
-        // Root has every right inside its VM.
-        "CapAdd", "Privileged", "DeviceCgroupRules",
+        "CapAdd", "CapDrop", "Privileged", "DeviceCgroupRules", "SecurityOpt", "MaskedPaths", "ReadonlyPaths",
+        "PidsLimit",
+        // A VM has no swap, so it keeps every limit on that.
+        "MemorySwap", "MemorySwappiness",
     ]
 
     /// What an update may change, so that an inspect shows it.
     static var updatable: Set<String> {
-        Set(warned.keys).subtracting(["CgroupnsMode", "CapDrop", "MaskedPaths", "ReadonlyPaths", "SecurityOpt"])
-            .union(["Memory", "RestartPolicy"])
+        Set(warned.keys).subtracting(["CgroupnsMode"])
+            .union(["Memory", "MemorySwap", "MemorySwappiness", "RestartPolicy"])
     }
 
     /// Values that ask for what a VM has anyway.
     private static let defaults: [String: [JSONValue]] = [
         "CgroupnsMode": ["private"], "Isolation": ["default"],
-        "MemorySwap": [.integer(-1)],
-        "MemorySwappiness": [.integer(-1)], "PidsLimit": [.integer(-1)], "Runtime": ["runc", "covey"],
+        "Runtime": ["runc", "covey"],
         "UsernsMode": ["host"],
     ]
 
+    /// Weights and hints, which forbid nothing.
     private static let warned = table([
-        "BlkioWeight CpuShares CpusetCpus CpusetMems KernelMemoryTCP MemoryReservation MemorySwap MemorySwappiness OomKillDisable OomScoreAdj PidsLimit":
+        "BlkioWeight CpuShares MemoryReservation OomKillDisable OomScoreAdj":
             "a VM is limited by --cpus and --memory",
-        "CgroupnsMode": "a container sees its own cgroup, which it can write to",
-        "CapDrop MaskedPaths ReadonlyPaths SecurityOpt":
-            "the VM is the boundary; drop privileges inside it with --user",
+        "CgroupnsMode": "a container sees its own cgroup",
     ])
 
     private static let refused = table([
@@ -42,7 +42,8 @@ enum HostOptions {
             "a VM has its own /dev, with FUSE, TUN and loop devices; omit the option",
         "BlkioDeviceReadBps BlkioDeviceReadIOps BlkioDeviceWriteBps BlkioDeviceWriteIOps":
             "use covey vm set --disk-limit",
-
+        "CpusetCpus CpusetMems": "a VM is not pinned to the host's CPUs; limit their number with --cpus",
+        "KernelMemory KernelMemoryTCP": "use --memory, which includes the kernel's memory",
     ])
 
     /// The warnings for a container. Errors: ``ErrorCode/unsupported``, also for a field that is not known.

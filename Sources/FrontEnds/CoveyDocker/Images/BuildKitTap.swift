@@ -12,6 +12,13 @@ struct BuildKitTap {
     static let settings = HTTP2Frame(.settings).bytes
     private static let acknowledgement = HTTP2Frame(.settings, flags: HTTP2Frame.acknowledges).bytes
     private static let grpcPrefixLength = 5
+    /// The frontend's option for `--pull`, as the key and the value of an entry of a protobuf map.
+    private static let pullOption: [UInt8] = Array("image-resolve-mode\u{12}\u{4}pull".utf8)
+
+    /// Whether the client has asked for a build with `--pull`.
+    private(set) var asksToPull: Bool = false
+    /// The client's last bytes, in which that option may have begun.
+    private var tail: [UInt8] = []
 
     /// The client's bytes until it has acknowledged ``settings``, which the builder must not see; then nil.
     private var opening: [UInt8]? = []
@@ -29,6 +36,9 @@ struct BuildKitTap {
 
     /// What is passed on to the builder.
     mutating func fromClient(_ bytes: [UInt8]) -> [UInt8] {
+        let recent: [UInt8] = tail + bytes
+        if !asksToPull, recent.firstRange(of: Self.pullOption) != nil { asksToPull = true }
+        tail = Array(recent.suffix(Self.pullOption.count))
         guard var held = opening.take() else { return bytes }
         held += bytes
         if let range = held.dropFirst(HTTP2Frame.prefaceLength).firstRange(of: Self.acknowledgement) {

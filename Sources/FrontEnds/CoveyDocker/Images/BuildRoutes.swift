@@ -25,10 +25,20 @@ enum BuildRoutes {
         }.map { ($0.name.rawName, $0.value) }
     }
 
+    private static func makeBuilder(_ call: Call, report: @escaping @Sendable (String) async throws -> Void) -> Builder
+    {
+        var builder: Builder = Builder(call.client, report: report)
+        builder.pulls = { call.server.pullingBuilds.use { !$0.isEmpty } }
+        return builder
+    }
+
     private static func build(_ call: Call) async throws {
+        let key: String = CoveyClient.requestID()
+        if call.flag("pull") { call.server.pullingBuilds.use { _ = $0.insert(key) } }
+        defer { call.server.pullingBuilds.use { _ = $0.remove(key) } }
         let names = try call.all("t").map { try ImageReference($0) }
         // A response that begins before the context has been read would end its upload.
-        let builder = Builder(call.client) { line in
+        let builder = makeBuilder(call) { line in
             if call.exchange.hasBegun, !call.flag("q") { try await call.emit(.fields(["status": line])) }
         }
         try await call.withProgress {
@@ -78,16 +88,20 @@ enum BuildRoutes {
 
     private static func control(_ call: Call) async throws {
         let (builder, stream, tap) = (
-            Builder(call.client), RawStream(call.exchange, protocol: "h2c", type: "application/grpc"),
+            makeBuilder(call, report: { _ in }), RawStream(call.exchange, protocol: "h2c", type: "application/grpc"),
             Guarded(BuildKitTap())
         )
+        let key: String = CoveyClient.requestID()
+        defer { call.server.pullingBuilds.use { _ = $0.remove(key) } }
         defer { stream.close() }
         try await stream.open()
         try await stream.write(BuildKitTap.settings)
         do {
             try await builder.run {
                 try await relay(call, "grpc", stream) { bytes in
-                    tap.use { $0.fromClient(bytes) }
+                    let passed: [UInt8] = tap.use { $0.fromClient(bytes) }
+                    if tap.use({ $0.asksToPull }) { call.server.pullingBuilds.use { _ = $0.insert(key) } }
+                    return passed
                 } inspect: { bytes in
                     for result in tap.use({ $0.fromBuilder(bytes) }) {
                         // An export to a file or a registry leaves no image.

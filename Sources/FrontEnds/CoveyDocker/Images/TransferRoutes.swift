@@ -136,8 +136,14 @@ enum TransferRoutes {
         let config = container.fullConfig.members.merging(body.given) { $1 }.filter { keys.contains($0.key) }
         let changed = try ImageChanges.apply(call.all("changes"), to: config)
         let labels = CommitOrigin(container).labels
+        let pauses: Bool = (call["pause"] == nil || call.flag("pause")) && container.machine.status.phase == .running
+        if pauses { try checkReadableWhilePaused(container) }
         let image: Image
-        do { image = try await call.client.commit(container.machine, as: changed, labels: labels) } catch
+        do {
+            image = try await whilePaused(pauses ? container : nil, call) {
+                try await call.client.commit(container.machine, as: changed, labels: labels)
+            }
+        } catch
             where container.machine.isUp
         {
             // The copy ends with the container's command, and is then made from the stopped disk.
@@ -149,6 +155,32 @@ enum TransferRoutes {
         }
         if let name { try await call.client.images.adopt(image, as: name.familiar) }
         try await call.reply(fields: ["Id": image.dockerID], status: .created)
+    }
+
+    /// The keeper of a shared kernel reads the files of a paused container.
+    private static func checkReadableWhilePaused(_ container: Container) throws {
+        guard container.machine.spec.kernelSharing == nil || container.machine.status.driver != .qemu else { return }
+        throw CoveyError.refusing(
+            "pausing container \(container.name) for a commit", "stop it first, or use docker commit --pause=false")
+    }
+
+    private static func whilePaused(_ container: Container?, _ call: Call, _ body: () async throws -> Image)
+        async throws -> Image
+    {
+        guard let container else { return try await body() }
+        let result: Result<Image, any Error>
+        do {
+            try await call.complete(call.client.machines.pause(container.vm))
+            result = .success(try await body())
+        } catch { result = .failure(error) }
+        // Also if the client has gone.
+        let resumption: Task<VirtualMachine, any Error> = Task {
+            try await call.complete(call.client.machines.resume(container.vm))
+        }
+        let resumed: Result<VirtualMachine, any Error> = await resumption.result
+        let image: Image = try result.get()
+        _ = try resumed.get()
+        return image
     }
 
     /// Docker's users expect a registry on loopback to work without TLS.

@@ -2,6 +2,7 @@ internal import CoveyBuild
 internal import CoveyClient
 internal import CoveyHTTP
 internal import CoveyModel
+internal import CoveySystem
 internal import HTTPTypes
 
 /// Runs more processes in a container.
@@ -13,15 +14,18 @@ enum ExecRoutes {
     ]
 
     private static func create(_ call: Call) async throws {
-        let (body, container) = try await (call.body(), call.container())
+        // Linux takes about 2 MiB of arguments, which JSON's escapes make longer.
+        let body: Fields = try Fields(json: await call.exchange.content.json(limit: 8 << 20), mostItems: 1 << 17)
+        let container: Container = try await call.container()
         try container.checkRunning()
         guard !container.machine.isPaused else {
             throw CoveyError(.conflict, "Container \(call.name) is paused, unpause the container before exec")
         }
-        let program = try Program(
+        var program = try Program(
             arguments: body.texts("Cmd"), environment: body.texts("Env").variables,
             workingDirectory: body.text("WorkingDir"),
             user: body.text("User"), terminal: body.flag("Tty"), standardInput: body.flag("AttachStdin"))
+        program.privileged = try body.flag("Privileged")
         guard !program.arguments.isEmpty else { throw CoveyError(.invalid, "No exec command specified") }
         let exec = try ExecTable.Entry(
             machine: container.machine.metadata.id, program: program, stdout: body.flag("AttachStdout"),
@@ -57,11 +61,16 @@ enum ExecRoutes {
         try await session.run(call.name, input: exec.program.standardInput ? input : nil) { source in
             // The client would show a status code in place of the error's message.
             try await session.stream.open()
+            let failure: Guarded<StartFailure> = Guarded(StartFailure(of: exec.program))
             let exit = try await call.client.execs.run(
-                "\(exec.machine)", exec.program, size: body.consoleSize ?? exec.size, id: exec.id, source: source,
-                output: session.write)
+                "\(exec.machine)", exec.program, size: body.consoleSize ?? exec.size, id: exec.id, source: source
+            ) { output in
+                for piece in failure.use({ $0.filter(output) }) { try await session.write(piece) }
+            }
+            let end: (output: ExecOutput?, code: Int32?) = failure.use { $0.finish(code: exit?.code) }
             // The client asks for it as soon as the stream ends.
-            table.finish(call.name, exec, code: exit?.code)
+            table.finish(call.name, exec, code: end.code)
+            if let rest = end.output { try await session.write(rest) }
         }
     }
 
@@ -82,7 +91,7 @@ enum ExecRoutes {
             "OpenStdin": program.standardInput, "OpenStdout": exec.stdout, "OpenStderr": exec.stderr,
             "ProcessConfig": JSONValue.fields([
                 "entrypoint": program.arguments.first, "arguments": Array(program.arguments.dropFirst()),
-                "tty": program.terminal, "user": program.user,
+                "tty": program.terminal, "user": program.user, "privileged": program.privileged,
             ]),
         ])
     }

@@ -21,14 +21,14 @@ final class ExecTable: Sendable {
         var cost = 0
     }
 
-    /// Bytes for all entries, each of which counts as at least 1 KiB.
-    private static let capacity = 8 << 20
+    /// Bytes for all entries, each of which counts as at least 4 KiB.
+    private static let capacity = 32 << 20
     private let state = Mutex<(entries: [String: Entry], order: [String], used: Int)>(([:], [], 0))
 
     /// Returns the id for the client. `cost` is the size of its request.
     func add(_ entry: Entry, cost: Int) -> String {
         var entry = entry
-        entry.cost = max(cost, 1024)
+        entry.cost = max(cost, 4096)
         let key = SHA256.hash(data: Array(entry.id.utf8)).hexadecimal
         store(key, entry)
         return key

@@ -26,6 +26,9 @@ struct MachineResolution: Sendable {
         if spec.runtime?.volumeViews.isEmpty == false || spec.shares.contains(where: { $0.subpath != nil }) {
             try await context.repositories.nodes.require(.volumeViews)
         }
+        if spec.runtime?.confinement != nil || spec.runtime?.unseededPaths.isEmpty == false {
+            try await context.repositories.nodes.require(.confinement)
+        }
         if spec.hasContainerOptions { try await context.repositories.nodes.require(.containers) }
         if spec.onExpiry != nil || spec.runtime?.noCommand == true || spec.runtime?.isolated == true {
             try await context.repositories.nodes.require(.sandboxes)

@@ -18,7 +18,7 @@ extension VirtualMachineService {
         if start.login {
             absolute.workingDirectory = program.workingDirectory.map { $0.hasPrefix("/") ? $0 : "/" + $0 }
         }
-        try context.validation.check(absolute)
+        try context.validation.check(absolute, longest: 2 << 20)
         var command = ExecCommand(
             id: context.requestID(start.requestID), program: program, detach: start.detach,
             size: start.hasSize ? try TerminalSize(start.size) : nil)

@@ -198,7 +198,7 @@ package final class SimulatedSession: GuestSession {
         hello = GuestHello(
             abilities: [
                 .exec, .clock, .shutdown, .mounts, .shares, .network, .figures, .growth, .identity, .health, .hold,
-                .plugging, .fork, .copy, .warmUp, .flush, .secrets, .files,
+                .plugging, .fork, .copy, .warmUp, .flush, .secrets, .files, .confinement,
             ],
             agentVersion: "simulated", bootID: name,
             timings: GuestBootTimings(agentStarted: .milliseconds(1), rootMounted: .milliseconds(2)),

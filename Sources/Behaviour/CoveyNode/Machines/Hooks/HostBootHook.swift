@@ -7,7 +7,7 @@ struct HostBootHook: ReconcileHook {
 
     func reconcile(_ machine: VirtualMachine) async throws {
         let boot = vm.node.bootID
-        guard !machine.spec.deleting, machine.spec.startAtBoot, !boot.isEmpty, machine.status.bootID != boot else {
+        guard !machine.spec.deleting, machine.startsAtBoot, !boot.isEmpty, machine.status.bootID != boot else {
             return
         }
         try await vm.store.updateStatus { $0.bootID = boot }
@@ -21,9 +21,10 @@ struct HostBootHook: ReconcileHook {
         let isNewBoot = (status.bootID ?? bootIDOfHandle).map { $0 != boot } ?? false
         guard isNewBoot || machine.spec.hold.map({ $0.boot != boot }) ?? false else { return }
         let staysDown = status.isDown && (status.lastEnd != .hostDown || machine.spec.onHostShutdown == .stayDown)
+        let startsAtBoot: Bool = machine.startsAtBoot
         try await vm.store.updateSpec { spec in
             if let hold = spec.hold, hold.boot != boot { spec.hold = nil }
-            guard isNewBoot, spec.startAtBoot, spec.pool == nil else { return }
+            guard isNewBoot, startsAtBoot, spec.pool == nil else { return }
             if spec.wanted == .stopped {
                 (spec.wanted, spec.stopMode) = (.running, .graceful)
                 spec.startRequest += 1

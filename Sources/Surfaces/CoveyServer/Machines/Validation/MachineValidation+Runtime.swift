@@ -27,6 +27,8 @@ extension MachineValidation {
             try check(
                 words: resolver.servers.map(\.description) + resolver.searchDomains + resolver.options, "DNS option")
         }
+        try runtime.confinement?.check()
+        for path in runtime.unseededPaths { try check(subpath: path, at: path) }
         for limit in runtime.ulimits { try limit.check() }
         for (name, value) in sysctls.sorted(by: { $0.key < $1.key }) { try check(sysctl: name, value) }
         var paths = Set(taken.map(Self.plain))

@@ -193,13 +193,17 @@ package struct MachineValidation: Sendable {
     }
 
     /// Whether a program can be run at all.
-    package func check(_ program: Program) throws(CoveyError) {
+    ///
+    /// - Parameter longest: The most bytes of arguments. The default is for a program that is stored.
+    package func check(_ program: Program, longest: Int = 128 << 10) throws(CoveyError) {
         guard let first = program.arguments.first, !first.isEmpty else {
             throw CoveyError(.invalid, "no command to run", remedy: "specify it after --")
         }
         let size = program.arguments.reduce(0) { $0 + $1.utf8.count + 1 }
-        guard size <= 128 << 10, !program.arguments.contains(where: { $0.utf8.contains(0) }) else {
-            throw CoveyError(.invalid, "the command's arguments are longer than 128 KiB or contain a NUL byte")
+        guard size <= longest, !program.arguments.contains(where: { $0.utf8.contains(0) }) else {
+            throw CoveyError(
+                .invalid, "the command's arguments are longer than \(longest >> 10) KiB or contain a NUL byte",
+                remedy: "pass the data in a file, or through standard input")
         }
         try check(environment: program.environment)
         try check(user: program.user, workingDirectory: program.workingDirectory)
