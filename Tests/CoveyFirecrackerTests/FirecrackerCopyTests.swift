@@ -54,7 +54,7 @@ struct FirecrackerCopyTests {
         }
     }
 
-    @Test("a start from a boot template announces each disk, and limits the writable ones")
+    @Test("a start from a boot template announces each disk, and limits all but the tools")
     func replacedDisks() async throws {
         try await PlayedRun.with { run in
             let first = try await run.launch()

@@ -34,6 +34,15 @@ struct FirecrackerLaunchTests {
         }
     }
 
+    @Test("a read-only volume has the disk limit too")
+    func readOnlyVolume() async throws {
+        try await PlayedRun.with { run in
+            run.plan.disks[1].serial = "covey-vol"
+            _ = try await run.launch()
+            #expect(run.body("/drives/{drive_id}")?["rate_limiter"] != nil)
+        }
+    }
+
     @Test("kernel, disks, limits, interfaces and channel are as the plan has them")
     func bodies() async throws {
         try await PlayedRun.with { run in

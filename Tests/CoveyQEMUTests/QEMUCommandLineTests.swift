@@ -266,6 +266,15 @@ struct QEMUCommandLineTests {
         #expect(rates(TrafficLimit(bytesPerSecond: .max)) == ["bps": 1_000_000_000_000_000])
     }
 
+    @Test("a container that joins a disk lowers its limit, and never raises it")
+    func lowerLimit() {
+        let present = JSONValue.object(["bps": .integer(1000), "iops": .integer(0)])
+        let limit = TrafficLimit(bytesPerSecond: 2000, operationsPerSecond: 5, burstBytes: 4000)
+        #expect(DiskLimits.lower(of: limit, and: present) == TrafficLimit(bytesPerSecond: 1000, operationsPerSecond: 5))
+        #expect(DiskLimits.lower(of: TrafficLimit(bytesPerSecond: 9), and: present) == TrafficLimit(bytesPerSecond: 9))
+        #expect(DiskLimits.lower(of: limit, and: nil) == limit)
+    }
+
     @Test("no path of the host is among the arguments")
     func paths() throws {
         let plan = try Self.plan()

@@ -77,6 +77,24 @@ private func change(_ body: (inout MachineChange) -> Void) -> MachineChange {
         }
     }
 
+    @Test("a container in another's network namespace is refused a policy and a limit that nothing would enforce")
+    func sidecar() async throws {
+        try await TestServer.withMachine(.stopped) { test, client, made in
+            var spec = MachineSpec(image: "busybox")
+            spec.runtime = RuntimeOptions()
+            spec.runtime?.kernelSharing = KernelSharing()
+            spec.runtime?.kernelSharing?.network = made.metadata.id
+            _ = try await test.repositories.machines.create(
+                .standard, name: "sidecar", labels: [:], spec: spec, node: test.node, requestID: "sidecar")
+            let limit = TrafficLimit(bytesPerSecond: 1 << 20)
+            for wish in [change({ $0.egress = .policy(.closed) }), change({ $0.networkLimit = limit })] {
+                let error = await failure { try await client.machines.change("sidecar", wish) }
+                #expect(error?.code == .unsupported && error?.remedy?.contains("\(made.metadata.id)") == true)
+            }
+            #expect(try await client.machines.get("sidecar").spec.egress == nil)
+        }
+    }
+
     @Test("a client that looked before another one changed the machine is told so, with both revisions")
     func revisions() async throws {
         try await TestServer.withMachine(.stopped) { _, client, made in

@@ -75,6 +75,7 @@ LONG_SHARDS = {
     "replace-service": r"\.LongReplacementTests/service",
     "replace-stack": r"\.LongReplacementTests/stack",
     "restore": r"\.LongRestoreTests/",
+    "restrictions": r"\.LongRestrictionTests/",
     "runbook": r"\.LongRunbookTests/",
     "sandbox-jupyter": r"\.LongSandboxTests/interpreter",
     "sandbox-templates": r"\.LongSandboxTests/templates",

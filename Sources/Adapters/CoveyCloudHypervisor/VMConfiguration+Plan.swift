@@ -78,7 +78,7 @@ extension VMConfiguration.Disk {
         let stands = disk.backing != nil || !disk.between.isEmpty
         self.init(
             id: id, path: path, readOnly: disk.readOnly, kind: disk.format == .raw ? .raw : .qcow2,
-            backingFiles: stands, serial: disk.serial, limit: disk.readOnly ? nil : limit.flatMap { RateLimiter($0) })
+            backingFiles: stands, serial: disk.serial, limit: disk.takesLimit ? limit.flatMap { RateLimiter($0) } : nil)
     }
 }
 

@@ -108,7 +108,7 @@ struct FirecrackerRequest: Hashable, Sendable {
             // What the guest flushes is flushed to the host's disk.
             "cache_type": "Writeback",
         ]
-        if !disk.readOnly, let limit = plan.diskLimit { body["rate_limiter"] = limiter(limit) }
+        if disk.takesLimit, let limit = plan.diskLimit { body["rate_limiter"] = limiter(limit) }
         return FirecrackerRequest("PUT", "/drives/\(driveID(index))", body)
     }
 
@@ -141,7 +141,7 @@ struct FirecrackerRequest: Hashable, Sendable {
         var requests = [load(plan, base: places.base(of: state), version)]
         for (index, disk) in plan.disks.enumerated() where state.replacesDisks {
             requests.append(reread(index, places.disk(index)))
-            if !disk.readOnly, let bound = plan.diskLimit { requests.append(limit(index, bound)) }
+            if disk.takesLimit, let bound = plan.diskLimit { requests.append(limit(index, bound)) }
         }
         return requests
     }

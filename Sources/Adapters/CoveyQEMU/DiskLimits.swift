@@ -13,10 +13,10 @@ struct DiskLimits: Sendable {
 
     let client: QMPClient
 
-    /// Limits the writable disks of a QEMU that has just been launched.
+    /// Limits the disks of a QEMU that has just been launched.
     func apply(_ plan: LaunchPlan) async throws {
         guard let limit = plan.diskLimit else { return }
-        for (index, disk) in plan.disks.enumerated() where !disk.readOnly {
+        for (index, disk) in plan.disks.enumerated() where disk.takesLimit {
             try await limitDevice(of: QEMUCommandLine.node(disk, at: index), to: limit)
         }
     }
@@ -25,6 +25,30 @@ struct DiskLimits: Sendable {
     func set(_ limit: TrafficLimit?, on node: String) async throws {
         try await limitDevice(of: node, to: limit ?? TrafficLimit())
         if try await throttledNodes().contains(node) { try await clearGroup(of: node) }
+    }
+
+    /// Gives a disk the lower of each of its present rates and a limit's.
+    func lower(to limit: TrafficLimit, on node: String) async throws {
+        let backend: String = QEMUCommandLine.backend(node)
+        let block: JSONValue? = try await client.list("query-block").first { $0["qdev"]?.text == backend }
+        try await limitDevice(of: node, to: Self.lower(of: limit, and: block?["inserted"]))
+    }
+
+    /// - Parameter present: A `BlockDeviceInfo`, in which 0 is unlimited.
+    static func lower(of limit: TrafficLimit, and present: JSONValue?) -> TrafficLimit {
+        func rate(_ name: String) -> Int64? {
+            guard let value = present?[name]?.whole, value > 0 else { return nil }
+            return value
+        }
+        var lower: TrafficLimit = limit
+        if let bytes = rate("bps"), bytes < (limit.bytesPerSecond ?? Int64.max) {
+            lower.bytesPerSecond = bytes
+            lower.burstBytes = rate("bps_max")
+        }
+        if let operations = rate("iops"), operations < (limit.operationsPerSecond ?? Int64.max) {
+            lower.operationsPerSecond = operations
+        }
+        return lower
     }
 
     /// Moves the limits of throttle nodes to their devices. The guest is limited throughout, even if this is interrupted.

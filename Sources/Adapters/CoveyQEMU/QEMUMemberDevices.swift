@@ -104,6 +104,10 @@ struct QEMUMemberDevices: MemberDevices {
         }
     }
 
+    func lowerLimit(ofDisk serial: String, to limit: TrafficLimit) async throws {
+        for disk in try await client.disks([serial]) { try await machine.limits.lower(to: limit, on: disk.node) }
+    }
+
     func closeOwnDisk(serial: String) async throws {
         if let disk = try await client.disks().first(where: { $0.serial == serial }) {
             let empty = Self.closedNode + disk.node

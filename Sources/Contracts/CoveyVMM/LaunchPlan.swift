@@ -26,6 +26,12 @@ package struct DiskPlan: Hashable, Sendable {
     /// ``MemberDevices/makeWritable(_:)`` can change that under a mounted file system. Not for a disk in a slot.
     package var hasBarrier = false
 
+    /// The serial of the disk with Covey's own programs.
+    package static let toolsSerial: String = "covey-tools"
+
+    /// Whether ``LaunchPlan/diskLimit`` applies to it.
+    package var takesLimit: Bool { serial != Self.toolsSerial }
+
     /// Makes a disk of a plan.
     package init(
         path: String, format: Format, backing: String? = nil, readOnly: Bool, serial: String, isDevice: Bool = false,

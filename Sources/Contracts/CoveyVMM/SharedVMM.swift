@@ -77,6 +77,9 @@ package protocol MemberDevices: Sendable {
     /// Errors: ``ErrorCode/conflict`` if it has none; ``ErrorCode/failure`` if another VMM has the file open.
     func makeWritable(_ disk: DiskPlan) async throws
 
+    /// Limits a disk for all members that have it. Its present rates stay where they are lower.
+    func lowerLimit(ofDisk serial: String, to limit: TrafficLimit) async throws
+
     /// Closes the files of a disk that the VMM has from before it was shared. Its device stays, without content.
     func closeOwnDisk(serial: String) async throws
 

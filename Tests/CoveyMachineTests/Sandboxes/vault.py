@@ -280,6 +280,18 @@ class Sandboxes(Case):
             with Sandbox.create(template, allow_internet_access=True, network={"rules": {}}) as box:
                 self.assertEqual(seen(box), (digest(""), True))
 
+    def test_a_fork_and_a_resume_keep_the_egress_rules(self):
+        box = self.keep(Sandbox.create(timeout=1200, network={"allow_out": ["203.0.113.1"], "deny_out": ["0.0.0.0/0"]}))
+
+        def reached(one):
+            script = "for host in 203.0.113.1 203.0.113.2; do curl -so /dev/null $host; echo $?; done"
+            return [code == "0" for code in sh(script, one.sandbox_id).split()]
+
+        [copy] = [self.keep(one) for one in box.fork(count=1, timeout=900)]
+        self.assertEqual(reached(copy), [True, False])
+        box.pause()
+        self.assertEqual(reached(Sandbox.connect(box.sandbox_id, timeout=900)), [True, False])
+
     def test_denied_addresses(self):
         network = {"deny_out": ["203.0.113.0/24"], "allow_out": ["203.0.113.2"]}
         box = self.keep(Sandbox.create(network=network))

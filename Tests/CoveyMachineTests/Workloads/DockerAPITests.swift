@@ -90,7 +90,7 @@ enum DockerClients {
         } + "/root/usr"
     }
 
-    static func run(_ module: String, isLong: Bool = true) async throws {
+    static func run(_ module: String, isLong: Bool = true, settings: String = "") async throws {
         let clients = try await prefix()
         let (fixtures, software) = isLong ? try await (fixtures(), SoftwareScope.root()) : ("", "")
         try await TestNetwork.with { network in
@@ -99,7 +99,7 @@ enum DockerClients {
             if isLong { try await runScript(#"cp -a "$1/../storage" "$2/""#, software, registry.folder) }
             try await SoftwareScope.build(network.enterHost + ["\(scripts)/publish.sh", registry.host])
             let configuration = "socket:\n  group: users\nregistry:\n  mirrors: docker.io=http://\(registry.host)\n"
-            try await TestHost.with(configuration: configuration, in: network, kernel: true) { host in
+            try await TestHost.with(configuration: configuration + settings, in: network, kernel: true) { host in
                 if isLong {
                     try await host.succeed(
                         "image", "register", "covey-builder", "\(fixtures)/builder", "--init", "none",

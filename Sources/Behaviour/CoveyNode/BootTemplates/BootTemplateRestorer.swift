@@ -52,7 +52,7 @@ final class BootTemplateRestorer: Sendable {
             }
             for disk in plan.disks {
                 guard let slot = disk.slot, let vmm = vmm as? any PluggingVMM else { continue }
-                try await vmm.plug(disk, into: slot, limit: disk.readOnly ? nil : plan.diskLimit)
+                try await vmm.plug(disk, into: slot, limit: plan.diskLimit)
             }
             var resume = BootTemplateProtocol.Resume(
                 clock: node.clock.now(), seed: node.makeSeed(),

@@ -15,6 +15,6 @@ extension DiskPlan {
             path: root.path, format: format, backing: root.backing, readOnly: false, serial: rootSerial,
             isDevice: root.isDevice)
         disk.between = root.between
-        return [disk, DiskPlan(path: tools, format: .raw, readOnly: true, serial: "covey-tools")]
+        return [disk, DiskPlan(path: tools, format: .raw, readOnly: true, serial: toolsSerial)]
     }
 }

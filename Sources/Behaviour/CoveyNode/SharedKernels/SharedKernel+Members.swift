@@ -53,10 +53,14 @@ extension SharedKernel {
             // Its limit is still higher, from members that have left.
         }
         for disk in disks where !disk.readOnly { try await makeWritable(disk) }
-        for disk in disks where !record.devices.contains(where: { $0.serial == disk.serial }) {
-            try await add(
-                .disk(disk, limit: disk.readOnly ? nil : plan.diskLimit),
-                as: .disk(serial: disk.serial, readOnly: disk.readOnly), for: member.name)
+        for disk in disks {
+            if !record.devices.contains(where: { $0.serial == disk.serial }) {
+                try await add(
+                    .disk(disk, limit: plan.diskLimit), as: .disk(serial: disk.serial, readOnly: disk.readOnly),
+                    for: member.name)
+            } else if let limit = plan.diskLimit {
+                try await vmm().devices.lowerLimit(ofDisk: disk.serial, to: limit)
+            }
         }
         for (index, interface) in plan.interfaces.enumerated() {
             try await add(.interface(interface), as: .interface(mac: interface.mac, index: index), for: member.name)

@@ -29,6 +29,7 @@ extension VirtualMachineService {
         try await context.grantSecrets(of: change, in: Tenant(named: request.tenant), dryRun: request.dryRun)
         let validation = try await context.validation(on: machine.status.node)
         try validation.check(change)
+        try validation.checkNetworkIsOwn(of: machine, for: change)
         try validation.check(onExpiry: change.life.onExpiry, shares: machine.spec.shares)
         if let disk = change.disk { try await context.checkResize(of: machine, to: disk) }
         let (resolution, tenant) = (MachineResolution(context), try Tenant(named: request.tenant))
@@ -131,7 +132,9 @@ extension VirtualMachineService {
         guard let status = try await ifFound({ try await context.repositories.nodes.get(machine.boundNode()).status })
         else { return [] }
         let driver = machine.status.driver ?? machine.spec.driver ?? status.drivers.first?.driver
-        return Set(status.drivers.first { $0.driver == driver }?.live ?? [])
+        let live: Set<LiveChange> = Set(status.drivers.first { $0.driver == driver }?.live ?? [])
+        // A container that has joined a VM gets its disks, with their limit, only as it starts.
+        return machine.status.sharedKernel == nil ? live : live.subtracting([.diskLimit])
     }
 
     /// The size of the image below a disk that is to grow.

@@ -39,7 +39,7 @@ struct DiskResizer: Sendable {
         }
         if shape.diskLimit != desired.diskLimit {
             do {
-                let (indices, slots) = machine.writableDisks
+                let (indices, slots) = machine.limitedDisks
                 for index in indices { try await vmm.limit(disk: index, to: desired.diskLimit) }
                 for slot in slots { try await (vmm as? any PluggingVMM)?.limit(slot: slot, to: desired.diskLimit) }
                 change.limit = .some(desired.diskLimit)
@@ -75,7 +75,7 @@ struct DiskResizer: Sendable {
 
 extension VirtualMachine {
     /// The disks that the I/O limit applies to, by index in the launch plan and by hot-plug slot.
-    fileprivate var writableDisks: (indices: [Int], slots: [Int]) {
+    fileprivate var limitedDisks: (indices: [Int], slots: [Int]) {
         // Index 1 is the tools disk.
         var (indices, next) = ([0], 2)
         var slots: [Int] = []
@@ -84,11 +84,11 @@ extension VirtualMachine {
             next += 1
         }
         for id in status.volumes {
-            let isWritable = spec.volumes.contains { $0.volumeID == id && !$0.readOnly }
+            let isMounted: Bool = spec.volumes.contains { $0.volumeID == id }
             if let slot = status.slot(of: id) {
-                if isWritable { slots.append(slot) }
+                if isMounted { slots.append(slot) }
             } else {
-                if isWritable { indices.append(next) }
+                if isMounted { indices.append(next) }
                 next += 1
             }
         }

@@ -157,7 +157,7 @@ final class HotplugHook: RunObserver, MessageHook, ReconcileHook {
             run.post(VolumeChange(volume: id, name: mount.volume, slot: slot, result: result))
             return true
         }
-        let limit = mount.readOnly ? nil : machine.status.shape?.diskLimit
+        let limit: TrafficLimit? = machine.status.shape?.diskLimit
         begin(in: run) {
             let result = await plugger.plug(disk, into: slot, at: GuestMount(mount, of: volume), limit: limit)
             return VolumeChange(volume: id, name: mount.volume, slot: slot, result: result)

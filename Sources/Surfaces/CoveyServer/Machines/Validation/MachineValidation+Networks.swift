@@ -25,6 +25,18 @@ extension MachineValidation {
         }
     }
 
+    /// Errors: ``ErrorCode/unsupported`` for a restriction of traffic that passes another VM's interfaces.
+    func checkNetworkIsOwn(of machine: VirtualMachine, for change: MachineChange) throws(CoveyError) {
+        guard let owner = machine.spec.runtime?.kernelSharing?.network else { return }
+        let setsPolicy: Bool = if case .policy = change.egress { true } else { false }
+        guard setsPolicy || (change.networkLimit ?? TrafficLimit()) != TrafficLimit() else { return }
+        let option: String = setsPolicy ? "--egress" : "--network-limit"
+        throw CoveyError(
+            .unsupported, "vm \(machine.metadata.name) uses another container's network, so it cannot have \(option)",
+            remedy: "restrict that container, which covers both: covey vm set \(owner) \(option) VALUE",
+            resource: ResourceReference("vm", machine.metadata.name))
+    }
+
     static func twice(network: String) -> CoveyError {
         CoveyError(.invalid, "network \(network) is specified twice", remedy: "specify each network once")
     }
