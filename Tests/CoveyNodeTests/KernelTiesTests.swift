@@ -43,6 +43,18 @@ struct KernelTiesTests {
         return ShareLayout(ties.machine, run: 1, sources: sources, present: present?.servers)
     }
 
+    @Test("a container with a named volume or a bind mount can be joined, and so starts confined")
+    func joinableMounts() {
+        #expect(container("1").machine.spec.hasJoinableMounts)
+        #expect(container("/src").machine.spec.hasJoinableMounts)
+        #expect(!container().machine.spec.hasJoinableMounts)
+        #expect(!container("/etc/localtime", "/dev/null").machine.spec.hasJoinableMounts)
+        #expect(!container("1", "/src", owner: nil).machine.spec.hasJoinableMounts)
+        var anonymous = container("1").machine.spec
+        anonymous.volumes[0].anonymous = true
+        #expect(!anonymous.hasJoinableMounts)
+    }
+
     @Test("a common mount ties two containers only if one writes to a volume, or both to a path")
     func ties() {
         let cases: [(String, String, KernelTies.Tie?)] = [

@@ -63,7 +63,7 @@ int covey_watch_directory(int group, int directory, uint8_t *key) {
 
 int covey_writes_open(const char *mount) {
     int group = fanotify_init(FAN_CLOEXEC | FAN_NONBLOCK, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    if (group < 0 || fanotify_mark(group, FAN_MARK_ADD | FAN_MARK_MOUNT, FAN_CLOSE_WRITE, AT_FDCWD, mount) == 0)
+    if (group < 0 || fanotify_mark(group, FAN_MARK_ADD | FAN_MARK_FILESYSTEM, FAN_CLOSE_WRITE, AT_FDCWD, mount) == 0)
         return group;
     int cause = errno;
     close(group);

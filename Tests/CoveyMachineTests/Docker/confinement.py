@@ -41,7 +41,7 @@ def of_command(name):
 class Shared(Case):
     def test_members_have_dockers_defaults(self):
         start("first", "-v data:/d")
-        self.assertEqual(sh("first", CAPABILITIES), ALL)
+        self.assertEqual(of_command("first"), DEFAULT)
         health = f"--health-interval 2s --health-cmd '{CAPABILITIES} >/tmp/checked'"
         start("reader", f"-v data:/d:ro {health}")
         self.assertEqual(kernels("first", "reader"), 1)
@@ -52,6 +52,12 @@ class Shared(Case):
             sh(name, "echo logged >/proc/1/fd/1")
         self.assertEqual(sh("reader", "pidof sleep | wc -w; touch /d/x 2>&- || echo refused").split(), ["1", "refused"])
         self.assertEqual(run("docker exec --privileged reader sh -c", CAPABILITIES), ALL)
+
+    def test_a_container_without_mounts_is_confined_once_it_is_joined(self):
+        start("first", "")
+        self.assertEqual(sh("first", CAPABILITIES), ALL)
+        start("sidecar", "--network container:first")
+        self.assertEqual(sh("first", f"{CAPABILITIES}; {ATTEMPTS}"), DEFAULT)
         run("docker restart first")
         self.assertEqual(of_command("first"), DEFAULT)
         self.assertEqual(sh("first", ATTEMPTS), "")

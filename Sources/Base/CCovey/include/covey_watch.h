@@ -26,7 +26,8 @@ int covey_watch_open(void);
 #define COVEY_WATCH_KEY_BYTES 144
 int covey_watch_directory(int group, int directory, uint8_t *key);
 
-// A fanotify group that reports each file of a mount that is closed after it was open for writing.
+// A fanotify group that reports each file of a mount's file system that is closed after it was open for writing.
+// A mark of the mount alone would miss the processes in other mount namespaces.
 int covey_writes_open(const char *mount);
 
 // Reads the next of them as open descriptors, and returns their number.

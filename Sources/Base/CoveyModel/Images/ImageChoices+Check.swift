@@ -8,7 +8,9 @@ extension ImageChoices {
             throw CoveyError(.invalid, "the image's configuration is larger than 256 KiB")
         }
         try HiddenValue.refuse(among: environment)
-        if layerConfiguration?.contains(HiddenValue.text) == true {
+        // A text's own `contains` could link the regular expressions into the guest agent.
+        let layer: [UInt8] = Array((layerConfiguration ?? "").utf8)
+        if layer.indices.contains(where: { layer[$0...].starts(with: HiddenValue.text.utf8) }) {
             try HiddenValue.refuse(among: ["a variable of the image": HiddenValue.text])
         }
         let words = (entrypoint ?? []) + (command ?? []) + environment.flatMap { [$0.key, $0.value] }

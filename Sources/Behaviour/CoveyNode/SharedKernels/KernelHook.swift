@@ -36,9 +36,10 @@ struct KernelHook: PrestartHook, GuestConfigurationHook, ReconcileHook {
             hasGroup = try await RunMounts.read(vm.id, run.generation, on: vm.node)?.hasGroup == true
         }
         let options: Confinement = machine.spec.runtime?.confinement ?? Confinement()
+        let mayShare: Bool = hasGroup || machine.spec.hasJoinableMounts
         if !abilities.contains(.confinement) {
             let skipsImage: Bool = machine.spec.runtime?.unseededPaths.isEmpty == false
-            if options.restrictsAlone || skipsImage || hasGroup && !options.privileged {
+            if options.restrictsAlone || skipsImage || mayShare && !options.privileged {
                 throw CoveyError.agentTooOld(
                     to: "confine a container",
                     remedy: hasJoined
@@ -48,8 +49,8 @@ struct KernelHook: PrestartHook, GuestConfigurationHook, ReconcileHook {
             // Such an agent can give only the first member a cgroup.
             if hasJoined { return }
         }
-        guard hasRoom || hasGroup || options.restrictsAlone else { return }
-        configuration.startsConfined = hasGroup || options.appliesAlone
+        guard hasRoom || hasGroup || options.restrictsAlone || mayShare && !options.privileged else { return }
+        configuration.startsConfined = mayShare || options.appliesAlone
         configuration.hidesOtherProcesses = true
         configuration.limits = GuestMember(named: GuestMember.first, machine.spec)
     }
@@ -72,5 +73,13 @@ struct KernelHook: PrestartHook, GuestConfigurationHook, ReconcileHook {
             message += "; stopped containers have left \(leftover) in a tmpfs volume or /dev/shm"
         }
         try await vm.setCondition(.sharedKernel, .yes, reason: kernel.id, message, current: machine)
+    }
+}
+
+extension MachineSpec {
+    /// Whether a later container can join it by naming one of its mounts. Linux could not take its capabilities away then.
+    var hasJoinableMounts: Bool {
+        guard kernelSharing != nil else { return false }
+        return declaredVolumes.contains { !$0.anonymous } || shares.contains { !$0.isNull && !$0.isHostSetting }
     }
 }
