@@ -36,8 +36,8 @@ import Yams
         let host = ["--host", "unix:/tmp/cvy-api-nobody.sock"]
         #expect(await CommandLineProgram.run(arguments: ["ps"] + host) == 5)
         #expect(await CommandLineProgram.run(arguments: ["vm", "start", "a", "b"] + host) == 5)
-        #expect(await CommandLineProgram.run(arguments: ["run", "busybox"] + host) == 125)
-        #expect(await CommandLineProgram.run(arguments: ["exec", "web"] + host + ["--", "true"]) == 125)
+        #expect(await CommandLineProgram.run(arguments: ["run"] + host + ["busybox"]) == 125)
+        #expect(await CommandLineProgram.run(arguments: ["exec"] + host + ["web", "--", "true"]) == 125)
         #expect(await CommandLineProgram.run(arguments: ["version"] + host) == 0)
         #expect(await CommandLineProgram.run(arguments: ["completion", "bash", "-q"]) == 0)
         #expect(await CommandLineProgram.run(arguments: ["ps", "--help"]) == 0)

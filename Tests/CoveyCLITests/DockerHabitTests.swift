@@ -13,7 +13,7 @@ import Testing
         arguments: [
             ("tool", "entry default"), ("-it tool", "entry default"), ("-dit tool", "entry default"),
             ("tool ls -l --rm -- x", "entry ls -l --rm -- x"), ("tool --flag", "entry --flag"),
-            ("tool --version", "entry --version"), ("tool --name a word", "entry word"), ("tool --rm -- sh", "sh"),
+            ("tool --version", "entry --version"), ("--name a tool word", "entry word"), ("--rm tool -- sh", "sh"),
             ("tool -- -v a:/b", "entry -v a:/b"), ("--entrypoint sh tool", "sh"),
             ("--entrypoint sh tool -c x", "sh -c x"),
             ("--entrypoint sh tool -- x", "sh x"), ("--entrypoint= tool ls", "ls"), ("--entrypoint= tool", "default"),
@@ -55,7 +55,7 @@ import Testing
             ("run x -m venv", "run x -- -m venv"), ("run -h a x", "run --hostname a x"), ("run --it x", "run -it x"),
             ("run -v /data x", "run --volume /data x"),
             ("logs --since 10 a", "logs --since 10s a"), ("inspect -f {{.Id}} a", "inspect -o json a"),
-            ("--tenant t pss", "ps --tenant t"), ("exec a --usr b id", "exec a --user b id"),
+            ("--tenant t pss", "ps --tenant t"), ("exec a --usr b id", "exec --user b a id"),
             ("exec -usr b a id", "exec --user b a id"), ("run -m 1,5G x", "run -m 1.5G x"),
             ("run -p 53/udp -p80 --cpus 0.5 -l a x", "run -p 53/udp -p 80 --cpus 0.5 -l a= x"),
             ("run -p 127.0.0.1::80 -p localhost:1:2 x", "run -p 127.0.0.1::80 -p 127.0.0.1:1:2 x"),
@@ -109,7 +109,7 @@ import Testing
     func guestOption() throws {
         let hints = UsageAdvice(words("run --rm python:3 -m venv /v")).hints
         let line = "run --rm python:3 python -m venv /v"
-        #expect(hints.contains("try: covey run --rm python:3 -- -m venv /v"))
+        #expect(hints.contains("if it is meant for the command: covey run --rm python:3 -- -m venv /v"))
         #expect(hints.last?.hasSuffix("covey \(line)") == true)
         let run = try #require(try Invocation(words(line)).parse() as? RunCommand)
         let image = ImageConfiguration(command: ["python3"])

@@ -7,11 +7,11 @@ import Testing
 @Suite(.timeLimit(.minutes(10))) struct PlainLineTests {
     static let plain: [[String]] = [
         ["exec", "web", "--", "true"], ["exec", "-it", "web", "--", "sh"],
-        ["exec", "web", "-ti", "--", "sh", "-c", "-x"],
+        ["exec", "-ti", "web", "--", "sh", "-c", "-x"],
         ["exec", "-d", "web", "--", "sleep", "1"], ["exec", "--interactive", "--tty", "web", "--", "sh"],
         ["exec", "--detach", "web", "--", "a", "--", "b"], ["exec", "-i", "-t", "web", "--", "", "--help"],
         ["exec", "-u", "www:www", "-w", "/srv", "-e", "A=b", "--env", "C=d=e", "web", "--", "env"],
-        ["exec", "--user", "0", "--workdir", "x y", "web", "--env", "A=", "--", "env"],
+        ["exec", "--user", "0", "--workdir", "x y", "--env", "A=", "web", "--", "env"],
         ["exec", "--host", "unix:/s", "--tenant", "t", "web", "--", "true"], ["exec", "kill", "--", "x"],
         ["exec", "web", "ls", "-t", "--help"], ["exec", "a", "b", "--", "true"],
         ["exec", "-dt", "-e", "x", "web", "y"], ["exec", "-ii", "web", "--", "y"],
@@ -21,7 +21,7 @@ import Testing
     static let other: [[String]] = [
         ["exec"], ["exec", "web"], ["exec", "web", "--"], ["exec", "--", "true"],
         ["exec", "ls", "web"], ["exec", "kill", "web/x"],
-        ["exec", "-x", "web", "--", "y"],
+        ["exec", "-x", "web", "--", "y"], ["exec", "web", "-ti", "--", "sh"], ["exec", "web", "-u", "a", "id"],
         ["exec", "-h", "web", "--", "y"], ["exec", "--help", "--", "y"],
         ["exec", "--user=x", "web", "--", "y"], ["exec", "-u", "--", "y"],
         ["exec", "-u", "-x", "web", "--", "y"], ["exec", "--pool", "ci", "y"],
@@ -69,7 +69,7 @@ import Testing
     @Test(
         "a plain run means what the parser reads in it",
         arguments: [
-            "x", "x --", "--rm x echo hi", "--rm x -- echo hi", "x --rm ls --rm -l", "-dit x sh -- -c", "x -- --help",
+            "x", "x --", "--rm x echo hi", "--rm x -- echo hi", "x ls --rm -l", "-dit x sh -- -c", "x -- --help",
             "--detach --interactive --tty --cold --name a --name b x", "--pool ci", "--rm --pool ci ls -l",
             "-d --pool ci --name job -- true", "--cpus 2 -m 1g --driver auto x", "--memory 512M --wait ready -d x",
             "--ttl 1h --egress example.com:443,10.0.0.0/8 x", "--ttl 1h --ttl none x", "--host unix:/s --tenant t x",
@@ -93,7 +93,7 @@ import Testing
         arguments: [
             "", "--rm", "-- true", "x --pool ci", "--help", "x --help", "-h a x", "-v /a:/b x", "-q x", "--name=a x",
             "--cpus many x", "-m lots x", "--wait never x", "-p 80: x", "-l a x", "-e =a x", "--ttl soon x",
-            "-dp 80:80 x",
+            "-dp 80:80 x", "x --rm ls", "x -e A=1", "x -d -- true", "x --tenant t",
             "--egress a_b: x", "--network none x", "-d --count 2 x", "--entrypoint sh x", "x -c true", "--name", "- x",
         ])
     func otherRun(_ line: String) {

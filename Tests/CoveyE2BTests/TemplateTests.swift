@@ -42,6 +42,21 @@ struct TemplateTests {
         #expect(error?.oneLine.contains("step 1") == true)
     }
 
+    @Test("a name can begin with its own tenant, and with no other")
+    func team() throws {
+        #expect(try TemplateName("Acme/Web:v1", in: "acme").description == "web:v1")
+        #expect(TemplateName.local("acme-2/web", in: "acme") == "acme-2/web")
+        #expect(throws: CoveyError.self) { try TemplateName("other/web", in: "acme") }
+    }
+
+    @Test("only a quota's refusal gets the words that clients wait on")
+    func limit() {
+        let full = CoveyError(.exhausted, "no room")
+        let quota = full.about(ResourceReference("tenant", "acme")).asSandboxLimit
+        #expect(quota.oneLine.contains("maximum number of concurrent") && quota.oneLine.contains("no room"))
+        #expect(quota.code == .exhausted && full.asSandboxLimit == full)
+    }
+
     @Test("a full log keeps its entries and its last lines")
     func log() {
         let log = BuildLog()

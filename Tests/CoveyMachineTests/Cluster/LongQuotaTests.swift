@@ -15,13 +15,15 @@ struct LongQuotaTests {
             try await a.succeed("quota", "set", "default", "--vms", "50")
             let outcomes = try await withThrowingTaskGroup(of: Outcome.self) { group in
                 for number in 0..<200 {
+                    let name = "vm-\(number)"
                     let words =
                         number % 20 == 0
-                        ? ["fork", "seed"] : ["vm", "create", "--no-start", "--disk", "256M", "busybox"]
+                        ? ["fork", "seed", "--name", name]
+                        : ["vm", "create", "--name", name, "--no-start", "--disk", "256M", "busybox"]
                     group.addTask {
                         // A VM is forked by one request at a time.
                         for _ in 0..<100 {
-                            let outcome = try await cluster.hosts[number % 3].run(words + ["--name", "vm-\(number)"])
+                            let outcome = try await cluster.hosts[number % 3].run(words)
                             guard outcome.error.contains("already being forked") else { return outcome }
                             try await Task.sleep(for: .seconds(2))
                         }

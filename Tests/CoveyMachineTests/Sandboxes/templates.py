@@ -74,7 +74,16 @@ class Templates(Case):
         self.assertEqual(box.commands.run('whoami; pwd; tool; echo "$ODD"').stdout, f"user\n/srv/my app\ntool\n{ODD}\n")
         self.assertEqual(box.get_info().memory_mb, 256)
 
-        broken = self.new().from_template("web").set_start_cmd("echo no luck; exit 3", "false")
+        # A build's id and the tenant's name work wherever a tag does.
+        pinned = f"default/web:{second.build_id}"
+        self.assertEqual((Template.exists(pinned), Template.exists("other/web")), (True, False))
+        self.assertEqual(Template.assign_tags(pinned, "v1").build_id, second.build_id)
+        self.assertEqual(tags("default/web"), {"v1": second.build_id, "default": second.build_id})
+        with Sandbox.create(f"web:{first.build_id}") as superseded:
+            self.assertEqual(superseded.files.read("/srv/my app/own"), "made by user\n")
+        self.assertEqual(Template.assign_tags(f"web:{first.build_id}", "v1").build_id, first.build_id)
+
+        broken = self.new().from_template(pinned).set_start_cmd("echo no luck; exit 3", "false")
         self.refused(e2b.BuildException, "(?s)code 3.*no luck", build, broken, "web")
         self.assertEqual(Template.assign_tags("web", "stable").build_id, second.build_id)
         Template.remove_tags("web", ["default", "v1"])

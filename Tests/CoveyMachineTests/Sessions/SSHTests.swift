@@ -11,7 +11,7 @@ struct SSHTests {
     func busybox() async throws {
         let user = try await SSHUser.ofSuite()
         let host = user.host
-        try await host.succeed("vm", "create", "--name", "box", "busybox", "--env", "GREETING=\"a\\b\" 'c'")
+        try await host.succeed("vm", "create", "--name", "box", "--env", "GREETING=\"a\\b\" 'c'", "busybox")
         #expect(try await user.ssh("box.vm", "id -un; echo \"$GREETING\"").text == "root\n\"a\\b\" 'c'\n")
         #expect(try await user.ssh("box.vm", "exit 7").code == 7)
         try await host.succeed(

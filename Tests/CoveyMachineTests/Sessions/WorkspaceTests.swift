@@ -28,7 +28,7 @@ struct WorkspaceTests {
             let there = try await user.machine("app", "git -C /workspace rev-parse '\(what)'")
             #expect(there == (try await user.sh("git -C \(repository) rev-parse '\(what)'")), "\(what)")
         }
-        #expect(try await user.machine("app", "cat /workspace/libs/inner/deep") == "deep\n")
+        #expect(try await user.machine("app", "pwd; cat libs/inner/deep") == "/workspace\ndeep\n")
         #expect(try await user.machine("app", "git -C /workspace config user.email") == "dev@example.com\n")
         #expect(try await user.machine("app", "ls /workspace/a.ignored || :").isEmpty)
         #expect(try await user.covey("workspace", "diff", "-C", repository).text.isEmpty)
@@ -313,6 +313,36 @@ struct LongWorkspaceTests {
         try await user.covey("workspace", "pull", "-C", repository, limit: .seconds(600))
         #expect(try await user.sh("git -C \(repository) show covey/large-2:plain-1") == "x\n")
         try await user.covey("workspace", "close", "large-2", limit: .seconds(600))
+    }
+
+    @Test("a workspace from a snapshot or a pool is isolated, and has the secrets and the egress of its options")
+    func prepared() async throws {
+        let user = try await WorkspaceUser.ofSuite()
+        let repository = try await user.repository("prepared", files: 2)
+        try await user.sh("printf value | \(user.host.programs.covey) secret create key")
+        try await user.covey(
+            "vm", "create", "--name", "seed", "--secret", "OLD=key", "--egress", "192.0.2.9", "-w", "/tmp", "gitbox")
+        try await user.machine("seed", "echo tool > /installed")
+        try await user.covey("snapshot", "create", "seed", "warm")
+        try await user.covey("pool", "create", "agents", "--from", "warm", "--size", "1")
+        try await user.covey("workspace", "open", repository, "--name", "one", "--snapshot", "warm")
+        try await user.covey(
+            "workspace", "open", repository, "--name", "two", "--pool", "agents", "--secret", "NEW=key", "--egress",
+            "192.0.2.7")
+        let look = #"pwd; cat /installed; echo "${OLD-none} ${NEW-none}""#
+        #expect(try await user.machine("one", look) == "/workspace\ntool\nnone none\n")
+        #expect(try await user.machine("two", look) == "/workspace\ntool\nnone value\n")
+        #expect(try await user.covey("exec", "-w", "/", "two", "pwd").text == "/\n")
+        for name in ["one", "two"] {
+            let record = try await user.covey("vm", "inspect", "-o", "json", name).text.filter { $0 != " " }
+            #expect(record.contains(#""isolated":true"#) && !record.contains("192.0.2.9"), "\(record)")
+            #expect(record.contains("192.0.2.7") == (name == "two") && !record.contains(#""closed""#), "\(record)")
+            try await user.machine(name, "echo x > new && git add new && git commit -qm new")
+            #expect(try await user.covey("workspace", "pull", name).text.contains("1 commit"))
+            try await user.covey("workspace", "close", name)
+        }
+        try await user.covey("pool", "rm", "agents")
+        try await user.covey("rm", "-f", "seed")
     }
 
     @Test("of a long history the newest part goes along, and commits upon it come back")

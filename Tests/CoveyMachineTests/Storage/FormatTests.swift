@@ -137,7 +137,10 @@ struct FormatTests {
     }
 
     private func check(_ host: TestHost, _ arguments: [String], _ format: String) async throws {
-        let outcome = try await host.run(arguments + ["-o", format], input: arguments[0] == "secret" ? [65] : [])
+        // Options cannot follow an image.
+        var words = arguments
+        words.insert(contentsOf: ["-o", format], at: words.count - (words.last == "busybox" ? 1 : 0))
+        let outcome = try await host.run(words, input: arguments[0] == "secret" ? [65] : [])
         try #require(outcome.code == 0, "\(arguments) -o \(format): \(outcome)")
         switch format {
         case "json":

@@ -90,7 +90,8 @@ enum DockerClients {
         } + "/root/usr"
     }
 
-    static func run(_ module: String, isLong: Bool = true, settings: String = "") async throws {
+    static func run(_ module: String, isLong: Bool = true, settings: String = "", variables: [String] = []) async throws
+    {
         let clients = try await prefix()
         let (fixtures, software) = isLong ? try await (fixtures(), SoftwareScope.root()) : ("", "")
         try await TestNetwork.with { network in
@@ -119,8 +120,9 @@ enum DockerClients {
                 let choices = ["COVEY_SEED", "COVEY_SEQUENCES"].compactMap { (name: String) in
                     getenv(name).map { "\(name)=\(String(cString: $0))" }
                 }
-                let words =
-                    environment + choices + profile + network.enterHost + [python, "-m", "unittest", "-v", module]
+                let unittest = [python, "-m", "unittest", "-v", module]
+                let words: [String] =
+                    environment + variables + choices + profile + network.enterHost + unittest
                 try await untilFirst {
                     let outcome = try await runProgram("env", words, limit: .seconds(1750))
                     print(outcome.text)

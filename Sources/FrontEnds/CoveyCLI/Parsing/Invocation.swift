@@ -37,7 +37,15 @@ struct Invocation {
     /// Whether a command for the guest follows the image or the VM.
     var takesCommand: Bool { createsMachine || path == ["exec"] || path == ["ssh"] }
 
-    /// Parses it. Errors: the parser's; ``ErrorCode/invalid`` for a Docker option that means something else here.
+    /// Why ``parse()`` refuses the line, if that is the reason.
+    var misplacedOptions: MisplacedOptions? {
+        guard takesCommand else { return nil }
+        do { _ = try separatingCommand() } catch { return error as? MisplacedOptions }
+        return nil
+    }
+
+    /// Parses it. Errors: the parser's; ``MisplacedOptions``; ``ErrorCode/invalid`` for a Docker option that means
+    /// something else here.
     func parse() throws -> any ParsableCommand {
         if takesCommand { return try RootCommand.parseAsRoot(path + globals + separatingCommand()) }
         do { return try RootCommand.parseAsRoot(path + globals + words) } catch {
@@ -70,6 +78,13 @@ struct Invocation {
         var hasTarget = false
         var hasPool = false
         while let word = rest.first, word != "--" {
+            // OpenSSH reads its own options after the host too.
+            if hasTarget, path != ["ssh"],
+                let misplaced = MisplacedOptions(
+                    after: path + globals + own, rest: rest, table, isImage: createsMachine)
+            {
+                throw misplaced
+            }
             if createsMachine, let conflict = DockerOptions.conflict(rest) { throw conflict }
             if let count = table.valueCount(of: word) {
                 // The parser would take the next word as the value of `--entrypoint=`.

@@ -13,6 +13,8 @@ struct PlainLine {
     private(set) var command: [String] = []
     /// Whether `--` precedes the command.
     private(set) var hasTerminator = false
+    /// A verb that takes a command leaves such a line to ``Invocation``, which refuses it.
+    private(set) var hasOptionAfterTarget: Bool = false
 
     /// Any option that is not among `flags` is read with a value; the caller refuses those that it does not know.
     init?(_ words: ArraySlice<String>, flags: [String]) {
@@ -22,6 +24,7 @@ struct PlainLine {
                 (command, hasTerminator) = (Array(words), true)
                 return
             } else if word.hasPrefix("-") {
+                if target != nil { hasOptionAfterTarget = true }
                 let names = word.hasPrefix("--") ? [word] : word.dropFirst().map { "-\($0)" }
                 if !names.isEmpty, names.allSatisfy(flags.contains) {
                     options += names.map { ($0, "") }

@@ -13,14 +13,18 @@ struct UsageAdvice {
     private(set) var path: [String] = []
     /// The corrected arguments.
     private(set) var suggestion: [String]?
-    /// Where the words after the image or the VM start.
-    private var targetEnd: Int?
 
     init(_ arguments: [String]) {
-        guard let invocation = correctingVerb(Invocation(arguments)), let table = try? OptionTable(invocation.command),
-            let options = correctingOptions(invocation, table)
+        guard let invocation = correctingVerb(Invocation(arguments)), let table = try? OptionTable(invocation.command)
         else { return }
         let head = invocation.path + invocation.globals
+        let corrected: (words: [String], values: [Int])? = correctingOptions(invocation, table)
+        let respelt: MisplacedOptions? = corrected.flatMap { Invocation(head + $0.words).misplacedOptions }
+        if let typed = invocation.misplacedOptions ?? respelt {
+            explain(typed, forCovey: (respelt ?? typed).forCovey)
+            return
+        }
+        guard let options = corrected else { return }
         var candidates = [options.words]
         for index in options.values where index < options.words.count {
             for value in UsageAdvice.respellings(options.words[index], of: options.words[index - 1]) {
@@ -28,14 +32,6 @@ struct UsageAdvice {
                 words[index] = value
                 candidates.append(words)
             }
-        }
-        var forGuest: [String]?
-        // In `run python -m venv`, -m is meant for the entrypoint.
-        if invocation.createsMachine, let end = targetEnd, !options.words.contains("--") {
-            var words = options.words
-            words.insert("--", at: end)
-            candidates.append(words)
-            forGuest = head + words
         }
         if path == ["volume", "create"] { candidates.append(options.words + ["--size", "10G"]) }
         if path == ["vm", "wait"] { candidates.append(options.words + ["--for", "exit"]) }
@@ -47,17 +43,19 @@ struct UsageAdvice {
         suggestion = candidates.map { head + $0 }.first { (try? Invocation($0).parse()) != nil }
         guard let suggestion else { return }
         hints.append("try: \(UsageAdvice.line(suggestion))")
-        if suggestion == forGuest, let end = targetEnd { explainGuestOption(suggestion, separator: head.count + end) }
     }
 
-    /// Adds the line for an image without an entrypoint, such as Docker's python, where `-- -m venv` would fail too.
-    private mutating func explainGuestOption(_ line: [String], separator: Int) {
-        guard line.count > separator + 2, line[separator + 1].count == 2, line[separator + 1].hasPrefix("-"),
-            line[separator + 2].first?.isNumber == false, let image = line[separator - 1].split(separator: "/").last
-        else { return }
-        var named = line
-        named[separator] = String(image.prefix { $0 != ":" && $0 != "@" })
-        hints.insert("\(line[separator + 1]) directly after the image is read as an option of covey", at: 0)
+    /// Names both spellings, since only the user knows which is meant.
+    private mutating func explain(_ misplaced: MisplacedOptions, forCovey: [String]) {
+        problem = problem ?? misplaced.message
+        hints.append("if it is meant for covey: \(UsageAdvice.line(forCovey))")
+        var lines: [[String]] = [forCovey]
+        if let forCommand = misplaced.forCommand {
+            hints.append("if it is meant for the command: \(UsageAdvice.line(forCommand))")
+            lines.append(forCommand)
+        }
+        suggestion = lines.first { (try? Invocation($0).parse()) != nil }
+        guard suggestion != forCovey, let named = misplaced.namingCommand else { return }
         hints.append("if the image has no entrypoint, name the command, as in: \(UsageAdvice.line(named))")
     }
 
@@ -116,7 +114,6 @@ struct UsageAdvice {
             guard isOption else {
                 hasTarget = invocation.takesCommand
                 words.append(word)
-                targetEnd = words.count
                 continue
             }
             let name = String(word.prefix { $0 != "=" })

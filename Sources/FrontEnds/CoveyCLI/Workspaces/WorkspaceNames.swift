@@ -11,6 +11,8 @@ struct WorkspaceNames: Hashable, Sendable {
         static let folder = "covey.workspace/folder"
         /// The folder in the machine.
         static let path = "covey.workspace/path"
+        /// Where the daemon starts commands instead of ``path``.
+        static let workdir: String = "covey.workspace/workdir"
         /// The commit that was opened.
         static let base = "covey.workspace/base"
         /// The commit with what was not committed; as ``base`` where there was nothing.

@@ -8,6 +8,7 @@ struct WorkspaceOpening: Sendable {
     let client: CoveyClient
     let git: GitProgram
     let checkout: Checkout
+    let source: WorkspaceSource
     let dirty: Bool
     let depth: Int?
     /// The folder in the machine.
@@ -34,13 +35,13 @@ struct WorkspaceOpening: Sendable {
             request.labels[WorkspaceNames.Label.name] = names.name
             request.labels[WorkspaceNames.Label.folder] = WorkspaceNames.labelled(checkout.top)
             request.labels[WorkspaceNames.Label.path] = path
+            request.labels[WorkspaceNames.Label.workdir] = wanted.runtime?.workingDirectory
             request.labels[WorkspaceNames.Label.base] = top.base
             request.labels[WorkspaceNames.Label.opened] = top.opened
-            _ = try await MissingImage(name: request.image, quiet: quiet).fetch(client)
-            let made = try await MissingKernel(request: request, quiet: quiet).createMachine(client)
+            let made = try await source.create(request, client, quiet: quiet)
             let id = made.subject.metadata.id.description
             do {
-                try await CreateWait(goal: .ready, limit: limit, quiet: quiet).wait(client, made)
+                try await source.finish(made, request, client, limit: limit, quiet: quiet)
                 try await Interruptible.run {
                     try await fill(id, parts, names, scratch)
                 }

@@ -52,7 +52,9 @@ struct ControlCall: Sendable {
             // The SDKs before 2.51 use the path without a version.
             let creation: SandboxCreation = try SandboxCreation(
                 body, id: id, client: client, sendsDefaults: target.path.first == "sandboxes")
-            try await exchange.reply(.created, access(to: creation.create()))
+            let created: Sandbox
+            do { created = try await creation.create() } catch let error as CoveyError { throw error.asSandboxLimit }
+            try await exchange.reply(.created, access(to: created))
         case "GET /sandboxes": try await Listing(call: self).sandboxes()
         case "GET /sandboxes/*": try await exchange.reply(.ok, sandbox(id).details)
         case "GET /sandboxes/*/metrics": try await Listing(call: self).metrics(of: sandbox(id))

@@ -12,7 +12,7 @@ struct SnapshotRoutes {
 
     func create(of sandbox: Sandbox) async throws {
         try call.body.allow("name", "memory")
-        let name = try call.body.text("name") ?? "snapshot-\(CoveyClient.requestID().suffix(12))"
+        let name = try call.body.text("name").map(local) ?? "snapshot-\(CoveyClient.requestID().suffix(12))"
         let labels = try call.body.flag("memory", default: true) ? [:] : [Self.coldLabel: "true"]
         let asked = try await call.client.machines.inTurn(sandbox.machine.metadata.id) {
             try await call.client.snapshots.create(of: sandbox.vm, as: name, labels: labels).asked
@@ -24,10 +24,12 @@ struct SnapshotRoutes {
         let found = try await call.client.snapshots.list().filter {
             $0.status.state == .ready && !$0.spec.deleting && $0.metadata.labels[TemplateSettings.label] == nil
                 && [nil, $0.spec.machine.name].contains(call.target["sandboxID"])
-                && [nil, $0.metadata.name].contains(call.target["name"])
+                && [nil, $0.metadata.name].contains(call.target["name"].map(local))
         }
         try await Listing(call: call).page(found, key: { "\($0.metadata.id)" }, json: json)
     }
+
+    private func local(_ name: String) -> String { TemplateName.local(name, in: call.client.tenant) }
 
     private func json(_ snapshot: Snapshot) -> JSONValue {
         .fields(["snapshotID": snapshot.metadata.name, "names": [snapshot.metadata.name]])

@@ -23,6 +23,8 @@ struct BuiltTemplate: Sendable {
     var name: TemplateName? { TemplateName(image: image.metadata.name) }
     /// An image that was tagged with another command has none.
     var buildID: String { image.metadata.labels[Self.buildLabel] ?? "\(image.metadata.id)" }
+    /// Whether the record only keeps a build whose tag has moved on. Its tag is the build's id.
+    var isSuperseded: Bool { name?.tag == buildID.lowercased() }
     /// The same for the same content, so that an unchanged build finds it.
     var snapshot: String { "e2b-\(image.contentKey.suffix(24))" }
 

@@ -39,7 +39,9 @@ actor TemplateBuilds {
             let abandoned = idle.first { $0.changedAt + .seconds(900) < .now }
             guard let oldest = idle.first(where: { $0.phase != .waiting }) ?? abandoned else {
                 throw CoveyError(
-                    .exhausted, "this tenant has \(Self.mostBuilds) unfinished builds on this node",
+                    .exhausted,
+                    // harbor waits on these words.
+                    "this tenant has the maximum number of concurrent builds on this node, \(Self.mostBuilds)",
                     remedy: "wait for one to end")
             }
             builds[tenant]?[oldest.id] = nil

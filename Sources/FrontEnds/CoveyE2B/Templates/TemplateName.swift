@@ -1,6 +1,6 @@
 internal import CoveyModel
 
-/// `NAME` or `NAME:TAG`. Case does not matter.
+/// `NAME` or `NAME:TAG`, where a build's id is a tag too. Case does not matter.
 struct TemplateName: Hashable, Sendable, CustomStringConvertible {
     static let defaultTag = "default"
     private static let imagePrefix = "e2b/"
@@ -15,6 +15,15 @@ struct TemplateName: Hashable, Sendable, CustomStringConvertible {
         try Names.check(name, kind: "template")
         try Names.check(tag, kind: "tag")
         try Names.checkImage(image)
+    }
+
+    /// Also reads `TENANT/NAME`.
+    init(_ text: String, in tenant: String) throws { try self.init(Self.local(text, in: tenant)) }
+
+    /// A name without its team, if that is the tenant. Another team's template is not the tenant's of that name.
+    static func local(_ text: String, in tenant: String) -> String {
+        let team: String = "\(tenant.lowercased())/"
+        return text.lowercased().hasPrefix(team) ? String(text.dropFirst(team.count)) : text
     }
 
     init?(image: String) {

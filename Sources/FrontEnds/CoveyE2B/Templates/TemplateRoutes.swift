@@ -30,16 +30,18 @@ struct TemplateRoutes {
         case "GET /templates/*/builds/*/status": try await exchange.reply(.ok, status(of: path[3], template: path[1]))
         case "GET /templates/aliases/*":
             guard try await exists(path[2]) else { throw CoveyError.notFound("template", path[2]) }
-            try await exchange.reply(.ok, JSONValue.fields(["templateID": path[2], "public": false]))
-        case "GET /templates/*/tags": try await exchange.reply(.ok, tags(of: path[1]).map(json))
+            try await exchange.reply(.ok, JSONValue.fields(["templateID": local(path[2]), "public": false]))
+        case "GET /templates/*/tags":
+            let named: [BuiltTemplate] = try await tags(of: path[1]).filter { !$0.isSuperseded }
+            try await exchange.reply(.ok, named.map(json))
         case "POST /templates/tags": try await exchange.reply(.created, assignTags())
         case "DELETE /templates/tags":
-            let name = try TemplateName(call.body.text("name") ?? "")
+            let name = try TemplateName(call.body.text("name") ?? "", in: client.tenant)
             let doomed = try name.tagged(call.body.texts("tags"))
             try await library.remove(tags(of: name.name).filter { $0.name.map(doomed.contains) == true })
         case "DELETE /templates/*":
             let deleted = try await ifFound {
-                try await client.operations.complete(client.snapshots.delete(path[1], .keepIfPossible))
+                try await client.operations.complete(client.snapshots.delete(local(path[1]), .keepIfPossible))
             }
             if deleted == nil { try await library.remove(tags(of: path[1])) }
         case let route:
@@ -50,11 +52,13 @@ struct TemplateRoutes {
         if !exchange.hasBegun { try await exchange.reply(.noContent, nil) }
     }
 
+    private func local(_ name: String) -> String { TemplateName.local(name, in: client.tenant) }
+
     private func register() async throws -> JSONValue {
         try call.body.allow("name", "alias", "tags", "cpuCount", "memoryMB", "minFreeDiskMb")
         try await requireBuildRights()
         let text = try call.body.text("name") ?? call.body.text("alias") ?? ""
-        let name = try TemplateName(text)
+        let name = try TemplateName(text, in: client.tenant)
         var names = try Set(name.tagged(call.body.texts("tags")))
         if names.isEmpty || text.contains(":") { names.insert(name) }
         // The default is E2B's.
@@ -108,7 +112,7 @@ struct TemplateRoutes {
     }
 
     private func assignTags() async throws -> JSONValue {
-        let target = try TemplateName(call.body.text("target") ?? "")
+        let target = try TemplateName(call.body.text("target") ?? "", in: client.tenant)
         let names = try target.tagged(call.body.texts("tags"))
         guard let template = try await library.find(target) else { throw CoveyError.notFound("template", "\(target)") }
         try await library.publish(template, as: names, build: template.buildID)

@@ -13,9 +13,10 @@ enum TemplateSource {
     private static let aliases: [String: BuiltInImage] = ["base": .dev, "code-interpreter-v1": .jupyter]
 
     init(_ text: String, _ client: CoveyClient) async throws {
-        if try await Self.readable({ try await client.pools.get(Self.untagged(text)) }) != nil {
-            self = .pool(Self.untagged(text))
-        } else if let snapshot = try await Self.readable({ try await client.snapshots.get(Self.untagged(text)) }) {
+        let name: String = Self.untagged(TemplateName.local(text, in: client.tenant))
+        if try await Self.readable({ try await client.pools.get(name) }) != nil {
+            self = .pool(name)
+        } else if let snapshot = try await Self.readable({ try await client.snapshots.get(name) }) {
             self = .snapshot(snapshot)
         } else {
             self = try await Self.amongImages(text, client)
@@ -24,7 +25,8 @@ enum TemplateSource {
 
     /// Passes over pools and snapshots.
     static func amongImages(_ text: String, _ client: CoveyClient) async throws -> TemplateSource {
-        if let built = try await readable({ try await TemplateLibrary(client: client).find(TemplateName(text)) }) {
+        let library: TemplateLibrary = TemplateLibrary(client: client)
+        if let built = try await readable({ try await library.find(TemplateName(text, in: client.tenant)) }) {
             return .built(built)
         }
         let name = untagged(text)

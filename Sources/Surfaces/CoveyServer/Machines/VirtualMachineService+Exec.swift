@@ -24,6 +24,7 @@ extension VirtualMachineService {
             size: start.hasSize ? try TerminalSize(start.size) : nil)
         command.options = try ExecOptions(start)
         let machine = try await running(try await machine(start.tenant, start.name))
+        command.program.workingDirectory = program.workingDirectory ?? machine.workspaceDirectory
         if command.options != ExecOptions(), machine.status.node != context.settings.node {
             try await context.repositories.nodes.require(.sandboxes)
         }

@@ -30,7 +30,7 @@ struct ExecCommand: Verb {
 
     @OptionGroup var environment: EnvironmentOptions
 
-    @Option(name: .shortAndLong, help: "The working directory.")
+    @Option(name: .shortAndLong, help: "The working directory (default: the VM's, or a workspace's checkout).")
     var workdir: String?
 
     @Option(name: .customLong("detach-keys"), help: "Key sequence that detaches from a terminal session.")

@@ -29,7 +29,8 @@ struct MachineExec: Action {
     static func plain(_ arguments: [String]) -> MachineExec? {
         let flags = ["-d", "--detach", "-i", "--interactive", "-t", "--tty"]
         guard arguments.first == "exec", let line = PlainLine(arguments.dropFirst(), flags: flags),
-            let machine = line.target, line.hasTerminator || !["ls", "kill"].contains(machine), !line.command.isEmpty
+            let machine = line.target, line.hasTerminator || !["ls", "kill"].contains(machine), !line.command.isEmpty,
+            !line.hasOptionAfterTarget
         else { return nil }
         var exec = MachineExec(global: line.global, vm: machine, program: Program(arguments: line.command))
         var environment = EnvironmentOptions()

@@ -5,7 +5,9 @@ extension MachineRun {
     /// The run of a ``PlainLine`` with only the most used options; nil for any other line, also a wrong one.
     static func plain(_ arguments: [String]) -> MachineRun? {
         let flags = ["--rm", "--cold", "-d", "--detach", "-i", "--interactive", "-t", "--tty"]
-        guard arguments.first == "run", let line = PlainLine(arguments.dropFirst(), flags: flags) else { return nil }
+        guard arguments.first == "run", let line = PlainLine(arguments.dropFirst(), flags: flags),
+            !line.hasOptionAfterTarget
+        else { return nil }
         var process = CommandOptions()
         process.entrypoint = nil
         process.keepEntrypoint = !line.hasTerminator && !line.command.isEmpty

@@ -8,7 +8,8 @@ struct RunCommand: Verb {
         discussion: """
             The VM stops when the command exits, and covey exits with the same code. As in Docker, the words after the \
             image replace its command and are passed to its entrypoint. A command after -- replaces the entrypoint \
-            too, unless it starts with a dash. Without a command, the image's own command or init runs.
+            too, unless it starts with a dash. Without a command, the image's own command or init runs. \
+            Covey's options go before the image.
 
             With --pool there is no image: a pre-warmed VM resumes, and the command runs beside its processes. Of the VM \
             options, only --name, --label, --env, --env-file, --ttl and --egress apply. With --rm the VM is deleted when the \
