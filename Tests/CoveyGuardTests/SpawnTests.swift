@@ -109,6 +109,18 @@ import Testing
         }
     }
 
+    @Test("a process does not start without a CPU limit that it requires")
+    func requiredLimit() async throws {
+        try await GuardFixture.with { fixture in
+            var request = try fixture.sleeper("required")
+            request.limits = ResourceLimits(cpus: 0.5, requiresCPULimit: true)
+            var refusal: ErrorCode?
+            do { _ = try await fixture.client.spawn(request) } catch { refusal = CoveyError.wrapping(error).code }
+            let lacks = try await fixture.client.limitations().contains { $0.hasPrefix("CPU time") }
+            #expect(refusal == (lacks ? ErrorCode.unsupported : nil))
+        }
+    }
+
     @Test("limits stand in the process's control group, and what cannot be limited is said")
     func limits() async throws {
         try await GuardFixture.with { fixture in

@@ -109,6 +109,13 @@ import Testing
         #expect(mounts[0].ownPath("0::/elsewhere\n") == nil)
     }
 
+    @Test("CPU time cannot be limited without its controller")
+    func noCPUController() throws {
+        let instance = InstanceID(random: .random(in: .min ... .max))
+        let groups = try ControlGroups(instance: instance, ownsProcess: false, mountinfo: "")
+        #expect(throws: SystemError.self) { try groups.limitCPU(of: "a", to: 500) }
+    }
+
     @Test("groups of version 1 hold, kill and let go of processes where there is no version 2")
     func versionOne() async throws {
         let instance = InstanceID(random: .random(in: .min ... .max))

@@ -62,6 +62,23 @@ import Testing
         }
     }
 
+    @Test("it keeps the egress policy that it inherited from its former network")
+    func inheritedEgress() async throws {
+        try await TestServer.with { test in
+            var file = try await self.manifest(test, of: Self.ids.next(VirtualMachine.self))
+            file.snapshot.spec.content.networks = [NetworkAttachment(network: "default")]
+            file.networkEgress = [.closed]
+            let manifest = file
+            test.gateway.state.withLock { $0.manifest = manifest }
+            let kernel = try await test.repositories.kernels.get(.standard, "debian")
+            try await test.repositories.kernels.updateStatus(kernel.metadata.id) { $0.release = "6.1.0" }
+            try await test.call { client in
+                let snapshot = try await send(client)
+                #expect(snapshot.spec.content.egress == EgressPolicy.closed)
+            }
+        }
+    }
+
     @Test("another tenant's machine is never put back to what a file holds")
     func stranger() async throws {
         try await TestServer.with { test in

@@ -123,7 +123,8 @@ extension CloudHypervisorDriver {
         let devices = plan.disks.count + plan.interfaces.count + plan.shares.count
         return ResourceLimits(
             memory: ByteCount(plan.memory.bytes + overhead + plan.memory.bytes / 128),
-            tasks: plan.cpus + 4 * devices + 64, cpus: plan.cpuLimit, openFiles: 1024)
+            tasks: plan.cpus + 4 * devices + 64, cpus: plan.cpuLimit, requiresCPULimit: plan.requiresCPULimit,
+            openFiles: 1024)
     }
 
     /// What the program said before it ended, where it has; otherwise what was answered.

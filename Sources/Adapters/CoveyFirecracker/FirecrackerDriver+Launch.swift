@@ -196,6 +196,7 @@ extension FirecrackerDriver {
         let overhead = ByteCount.mebibytes(128).bytes + plan.memory.bytes / 128
         return ResourceLimits(
             memory: ByteCount(guest.bytes + plan.memory.bytes + overhead), tasks: plan.cpus + 16, cpus: plan.cpuLimit,
+            requiresCPULimit: plan.requiresCPULimit,
             openFiles: 4096
         )
     }

@@ -33,6 +33,7 @@ extension GuardSpawn {
         memory = request.limits.memory
         tasks = request.limits.tasks.map { Int32(clamping: $0) }
         milliCPUs = request.limits.cpus.map { Int32(min(max($0, 0), 1_000_000) * 1000) }
+        requiresCPULimit = request.limits.requiresCPULimit == true
         openFiles = request.limits.openFiles.map { Int32(clamping: $0) }
         serving = request.serving
         jail = request.jail

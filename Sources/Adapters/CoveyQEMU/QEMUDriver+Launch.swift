@@ -147,7 +147,8 @@ extension QEMUDriver {
         let extra: Int = plan.tuning.ioThread ? QEMUCommandLine.ioThreadPool + 1 : 0
         return ResourceLimits(
             memory: memoryLimit(for: plan.awaitsMigration ? plan.memory : plan.ownMemory, of: guest),
-            tasks: plan.cpus + 96 + extra, cpus: plan.cpuLimit, openFiles: 1024)
+            tasks: plan.cpus + 96 + extra, cpus: plan.cpuLimit, requiresCPULimit: plan.requiresCPULimit, openFiles: 1024
+        )
     }
 
     /// The guest's memory counts as QEMU's, and so do its translation cache, heap and the page tables of both.

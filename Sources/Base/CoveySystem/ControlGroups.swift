@@ -149,6 +149,16 @@ package struct ControlGroups: Sendable {
         return refused
     }
 
+    /// Limits a group's CPU time, in thousandths of one CPU. Errors: `ENOTSUP` without the controller.
+    package func limitCPU(of name: String, to milliCPUs: Int) throws(SystemError) {
+        guard let hierarchy = hierarchies.first(where: { $0.controllers.contains(.cpu) }) else {
+            throw SystemError("limit CPU time of", "cgroup \(name)", errno: ENOTSUP)
+        }
+        for (_, file, value) in ControlGroupLimits(milliCPUs: milliCPUs).settings(version: hierarchy.version) {
+            try writeControl("\(hierarchy.folder)/\(name)/\(file)", value)
+        }
+    }
+
     /// Changes a group's memory limit. Returns false instead if the kernel would have to kill a process for it.
     package func limitMemory(of name: String, to limit: ByteCount) throws(SystemError) -> Bool {
         guard let hierarchy = hierarchies.first(where: { $0.controllers.contains(.memory) }) else { return true }

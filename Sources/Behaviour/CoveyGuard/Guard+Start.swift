@@ -65,6 +65,16 @@ extension Guard {
             do { _ = try groups.remove(name) } catch { note("\(error)") }
         }
         refusedLimits.formUnion(try groups.make(name, limits: limits))
+        if spawn.requiresCPULimit, let milliCPUs = spawn.milliCPUs {
+            do throws(SystemError) {
+                try groups.limitCPU(of: name, to: Int(milliCPUs))
+            } catch {
+                throw CoveyError(
+                    .unsupported, "this host cannot enforce a limit on CPU time",
+                    remedy: "enable the cgroup controller cpu, or create the VM with whole --cpus and no --cpu-limit",
+                    cause: error)
+            }
+        }
         var map: [Int32: Int32] = [:]
         for (number, raw) in zip(spawn.descriptorNumbers, descriptors.raw) { map[number] = raw }
         let memberships = ReceivedDescriptors(try groups.openMembership(name))

@@ -144,6 +144,7 @@ extension GuardSpawn {
         for group in groups { writer.put(15, group) }
         if let serving { writer.put(16) { serving.write(to: &$0) } }
         if let jail { writer.put(17) { jail.write(to: &$0) } }
+        if requiresCPULimit { writer.put(18, UInt8(1)) }
     }
 
     fileprivate init(from fields: FieldReader) throws(CoveyError) {
@@ -169,6 +170,7 @@ extension GuardSpawn {
         groups = try fields.integers(15)
         serving = try fields.fields(16).map { inner throws(CoveyError) in try ServedFolder(from: inner) }
         jail = try fields.fields(17).map { inner throws(CoveyError) in try Jail(from: inner) }
+        requiresCPULimit = try fields.integer(18, UInt8.self) == 1
     }
 }
 

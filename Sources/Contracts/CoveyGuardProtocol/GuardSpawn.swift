@@ -47,6 +47,8 @@ package struct GuardSpawn: Hashable, Sendable {
     package var tasks: Int32?
     /// Processor time in thousandths of one CPU.
     package var milliCPUs: Int32?
+    /// Whether it does not start on a host that cannot enforce ``milliCPUs``.
+    package var requiresCPULimit: Bool = false
     /// Open files.
     package var openFiles: Int32?
     /// A folder that it serves, as root of a user namespace of its own; nil for an ordinary process.

@@ -65,14 +65,20 @@ package struct ResourceLimits: Hashable, Codable, Sendable {
     package var tasks: Int?
     /// CPUs' worth of time.
     package var cpus: Double?
+    /// True refuses the start on a host that cannot enforce ``cpus``.
+    package var requiresCPULimit: Bool?
     /// Open files.
     package var openFiles: Int?
 
     /// Makes limits.
-    package init(memory: ByteCount? = nil, tasks: Int? = nil, cpus: Double? = nil, openFiles: Int? = nil) {
+    package init(
+        memory: ByteCount? = nil, tasks: Int? = nil, cpus: Double? = nil, requiresCPULimit: Bool = false,
+        openFiles: Int? = nil
+    ) {
         self.memory = memory
         self.tasks = tasks
         self.cpus = cpus
+        self.requiresCPULimit = requiresCPULimit ? true : nil
         self.openFiles = openFiles
     }
 }

@@ -99,6 +99,8 @@ package struct LaunchPlan: Hashable, Sendable {
     package var memoryPadding = ByteCount(0)
     /// How many CPUs' worth of time the VMM may use; nil is unlimited.
     package var cpuLimit: Double?
+    /// Whether a user has asked for ``cpuLimit``, and only the host can enforce it.
+    package var requiresCPULimit: Bool = false
     /// Whether a guest under KVM sees the processor's virtualization extensions, and so can run VMs of its own.
     package var nestedVirtualization = false
     /// Whether the guest comes from another VMM: ``MigratingVMM/beginReceiving(_:)``.

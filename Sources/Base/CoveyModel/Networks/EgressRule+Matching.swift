@@ -7,7 +7,7 @@ extension EgressRule {
     }
 
     /// Whether its name is in the domain of VMs.
-    var namesVMs: Bool {
+    package var namesVMs: Bool {
         switch target {
         case .block: false
         case .name(let name): name.hasSuffix(".vm")

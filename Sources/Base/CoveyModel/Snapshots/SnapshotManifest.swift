@@ -17,6 +17,8 @@ package struct SnapshotManifest: Hashable, Codable, Sendable {
     package var kernelRelease: String?
     /// `sha256:` and the digest of the kernel's ELF file.
     package var kernelDigest: String?
+    /// The egress policies of its networks where it was exported, in their order. Nil if the file does not say.
+    package var networkEgress: [EgressPolicy]?
 
     /// The manifest of a snapshot that is exported.
     package init(snapshot: Snapshot, disk: ByteCount, image: Image, kernel: Kernel) {

@@ -18,6 +18,7 @@ struct KernelHook: PrestartHook, GuestConfigurationHook, ReconcileHook {
         // The guest's cgroups have the exact limits.
         if let limit = launch.plan.cpuLimit, launch.plan.room.bytes > 0, seat.hasGroup || hasMounts {
             launch.plan.cpuLimit = max(limit, Double(launch.plan.cpus))
+            launch.plan.requiresCPULimit = false
         }
         if let warning = seat.warning {
             try await vm.setCondition(.separateLocks, .yes, reason: "TwoKernels", warning)

@@ -100,9 +100,11 @@ package struct SnapshotTransfer: Sendable {
         let whole = "\(place.folder)/\(SnapshotArchive.disk)"
         try await images.flatten(disk, over: image, to: whole, vm: machine)
         let size = try await node.pool.run { try FileFacts(whole).size }
-        let manifest = SnapshotManifest(
+        var manifest: SnapshotManifest = SnapshotManifest(
             snapshot: snapshot, disk: ByteCount(size), image: try await repositories.images.get(imageID),
             kernel: try await repositories.kernels.get(kernelID))
+        let networks: [Network] = try await repositories.networks.list(Tenant(snapshot.metadata.tenant)).items
+        manifest.networkEgress = content.networks.map { $0.resolved(among: networks)?.spec.egress ?? .open }
         return (manifest, SnapshotArchive.files(hasMemory: hasMemory, volumes: snapshot.status.volumes))
     }
 

@@ -140,22 +140,17 @@ extension BackupRestore {
     /// A network is created again with its egress policy, but without access to the host or to other networks.
     private func planNetworks(_ plan: inout RestorePlan) async throws {
         let existing = try await context.repositories.networks.list(tenant).items
-        for (index, attachment) in (plan.machine.request.networks ?? []).enumerated() {
-            guard index < manifest.networks.count else { break }
-            let old = manifest.networks[index]
+        let count: Int = plan.machine.request.networks?.count ?? 0
+        var policies: [EgressPolicy?] = []
+        for (index, old) in manifest.networks.prefix(count).enumerated() {
             let name = old.metadata.name
             plan.machine.request.networks?[index].network = name
             let present = existing.first { $0.metadata.name == name }
             if present != nil || name == Networks.defaultName {
-                // The VM must not reach more than it did.
-                if index == 0, plan.machine.request.egress == nil, old.spec.egress != .open,
-                    present?.spec.egress != old.spec.egress
-                {
-                    plan.machine.request.egress = old.spec.egress
-                    plan.machine.note("it keeps the egress policy that network \(attachment.network) had")
-                }
+                policies.append(present?.spec.egress)
                 continue
             }
+            policies.append(old.spec.egress)
             plan.networks.append(
                 NetworkRequest(
                     name: name, labels: old.metadata.labels, block6: old.spec.block6 == nil ? .none : .auto,
@@ -164,6 +159,11 @@ extension BackupRestore {
             plan.machine.note(
                 "network \(name) was created" + (wasOpen ? ", without access to the host or other networks" : ""))
         }
+        guard plan.machine.request.egress == nil, let first = manifest.networks.first,
+            let kept = EgressPolicy.kept(from: manifest.networks.map(\.spec.egress), on: policies)
+        else { return }
+        plan.machine.request.egress = kept
+        plan.machine.note("it keeps the egress policy that network \(first.metadata.name) had")
     }
 
     /// Adds the image, the kernel and the mounts, and checks the whole.

@@ -90,6 +90,13 @@ extension SnapshotService {
             snapshot.spec.content.driverSelection = nil
         }
         snapshot.spec.content.fitRootDisk(to: manifest.disk)
+        if snapshot.spec.content.egress == nil, let former = manifest.networkEgress {
+            let networks: [Network] = try await context.repositories.networks.list(tenant).items
+            let present: [EgressPolicy?] = snapshot.spec.content.networks.map {
+                $0.resolved(among: networks)?.spec.egress
+            }
+            snapshot.spec.content.egress = EgressPolicy.kept(from: former, on: present)
+        }
         try context.validation.check(snapshot.spec.content)
         try await context.checkSupported(snapshot.spec.content.egress)
         // A file must not claim the secrets of whoever imports it.

@@ -9,6 +9,7 @@ struct CPULimitHook: PrestartHook {
     func prestart(_ launch: inout Launch) async throws {
         if let limit = launch.machine.spec.cpuLimit, limit.cpus <= launch.plan.cpus {
             launch.plan.cpuLimit = Double(limit.millis) / 1000
+            launch.plan.requiresCPULimit = true
             return
         }
         guard try await tenants.quota(of: launch.machine.metadata.tenant)[.cpus] != nil else { return }

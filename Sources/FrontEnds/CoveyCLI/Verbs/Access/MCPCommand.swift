@@ -29,7 +29,7 @@ struct MCPCommand: ClientVerb {
     @Option(help: "Outbound access: open, or a list of rules.")
     var egress: EgressPolicy?
 
-    @Option(help: "Network to join, whose other VMs the sandboxes can reach.")
+    @Option(help: "Network to join, whose other VMs the sandboxes can reach by name.")
     var network: String?
 
     @Option(help: "Maximum number of sandboxes at a time.")
@@ -55,9 +55,18 @@ struct MCPCommand: ClientVerb {
         }
     }
 
+    /// On `default` a policy covers other VMs too, so it gets a rule for them unless it names some itself.
+    var policy: EgressPolicy {
+        let given: EgressPolicy = egress ?? .closed
+        guard network == "default", !given.rules.contains(where: \.namesVMs) else { return given }
+        switch given {
+        case .open, .except: return given
+        case .closed, .only: return .only(given.rules + [EgressRule(target: .domain("vm"))])
+        }
+    }
+
     private func settings() throws -> SandboxSettings {
         guard max >= 1 else { throw ValidationError("--max must be at least 1") }
-        let policy = egress ?? .closed
         let lease = ttl?.duration ?? .seconds(300)
         try MachineLife.check(lease, "--ttl")
         var machine = MachineRequest.sandbox(image: image, cpus: cpus, memory: memory)

@@ -274,6 +274,8 @@ struct StackRestorePlan: Sendable {
     private mutating func planNetworks() async throws {
         let existing = try await repositories.networks.list(tenant).items
         let choosesBlocks = !names.isCopy && Caller.acting.may(Permission(.hostNetwork, .use), in: tenant)
+        var former: [String: EgressPolicy] = [:]
+        var policies: [String: EgressPolicy] = [:]
         for old in manifest.networks {
             let name = names.name(old.metadata.name)
             let present = existing.first { $0.metadata.name == name }
@@ -284,10 +286,12 @@ struct StackRestorePlan: Sendable {
                 conflicts.append(
                     CoveyError(.conflict, "network \(name) already exists", remedy: "choose another name for the copy"))
             }
+            former[name] = egress
             if present != nil || name == Networks.defaultName {
-                if egress != .open, present?.spec.egress != egress { keep(egress, ofNetwork: name) }
+                policies[name] = present?.spec.egress
                 continue
             }
+            policies[name] = egress
             var request = NetworkRequest(
                 name: name, labels: names.labels(ofRestored: old.metadata.labels, isMember: false),
                 block6: old.spec.block6 == nil ? .none : .auto,
@@ -300,14 +304,18 @@ struct StackRestorePlan: Sendable {
             if old.spec.reachesHost { notes.append("network \(name): its access to the host is dropped") }
             if !old.spec.isolated { notes.append("network \(name): its access to other networks is dropped") }
         }
+        keepEgress(from: former, on: policies)
         if names.isCopy, !manifest.networks.isEmpty, let note = wish.options.noteOnEgress { notes.append(note) }
     }
 
     /// A VM must not reach more than it did.
-    private mutating func keep(_ egress: EgressPolicy, ofNetwork name: String) {
-        for (index, workload) in workloads.enumerated()
-        where workload.request.egress == nil && workload.request.networks?.first?.network == name {
-            workloads[index].request.egress = egress
+    private mutating func keepEgress(from former: [String: EgressPolicy], on present: [String: EgressPolicy]) {
+        for (index, workload) in workloads.enumerated() where workload.request.egress == nil {
+            let own: [String] = (workload.request.networks ?? []).map(\.network)
+            let old: [EgressPolicy] = own.map { former[$0] ?? .open }
+            let new: [EgressPolicy?] = own.map { present[$0] }
+            guard let name = own.first, let kept = EgressPolicy.kept(from: old, on: new) else { continue }
+            workloads[index].request.egress = kept
             workloads[index].note("it keeps the egress policy that network \(name) had")
         }
     }
