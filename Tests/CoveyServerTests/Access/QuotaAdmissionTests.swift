@@ -56,6 +56,21 @@ struct QuotaAdmissionTests {
         }
     }
 
+    @Test("a default root disk is refused a smaller size, also without a quota")
+    func defaultDisk() async throws {
+        try await TestCluster.with { cluster in
+            try await cluster.addBase()
+            let old = try await cluster.addMachine("old", in: "default")
+            try await cluster.repositories.machines.updateStatus(old.metadata.id) { $0.runGeneration = 1 }
+            try await cluster.local { client async throws in
+                var change = MachineChange()
+                change.disk = .gibibytes(9)
+                let refusal = await failure { try await client.machines.change("old", change) }
+                #expect(refusal?.code == .invalid && refusal?.message.contains("cannot shrink") == true)
+            }
+        }
+    }
+
     @Test("a disk that no node could hold is refused, and the largest that is accepted leaves room for tasks")
     func hugeDisks() async throws {
         try await TestCluster.with { cluster in

@@ -24,12 +24,10 @@ extension ServiceContext {
         var spec = machine.spec
         let hasDisk = machine.status.runGeneration > 0 || spec.source != nil || spec.origin != nil
         // The disk would keep the default size, and be charged for less.
-        if hasDisk, spec.disk == nil, size < .defaultRootDisk,
-            try await repositories.tenants.quota(of: machine.metadata.tenant)[.disk] != nil
-        {
+        if hasDisk, spec.disk == nil, size < .defaultRootDisk {
             throw CoveyError(
                 .invalid, "the root disk of vm \(machine.metadata.name) cannot shrink to \(size)",
-                remedy: "use --disk \(ByteCount.defaultRootDisk) or more")
+                remedy: "use --disk \(ByteCount.defaultRootDisk) or more, or create a new VM")
         }
         guard size != spec.disk else { return }
         spec.disk = size
