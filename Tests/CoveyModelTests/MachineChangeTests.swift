@@ -29,17 +29,6 @@ private let ids = IdentifierSource(time: { Timestamp(milliseconds: 1) })
         return Dictionary(uniqueKeysWithValues: plan.fields.map { ($0.field, $0) })
     }
 
-    @Test("other CPUs keep the CPU limit, unless it is above them", arguments: [(1, false), (2, true), (4, true)])
-    func cpuLimit(cpus: Int, stays: Bool) {
-        var spec = MachineSpec(image: "debian", cpus: 2)
-        spec.cpuLimit = CPULimit(millis: 1500)
-        var change = MachineChange()
-        change.cpus = cpus
-        change.assignValues(to: &spec)
-        #expect(spec.cpus == cpus)
-        #expect(spec.cpuLimit == (stays ? CPULimit(millis: 1500) : nil))
-    }
-
     private static func everything(_ change: inout MachineChange) {
         change.cpus = 4
         change.memory = .gibibytes(1)

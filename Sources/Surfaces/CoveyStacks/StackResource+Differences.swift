@@ -25,10 +25,8 @@ extension StackResource {
         var fixed = Set(kind == .services ? [] : kind.fields.filter(\.isFixed).map(\.name))
         // Only a new root disk can be smaller.
         if kind == .machines, wanted["disk"]?.isSmaller(than: existing.fields["disk"]) == true { fixed.insert("disk") }
-        let limit: CPULimit? = existing.fields["cpuLimit"].flatMap { CPULimit($0.shown) }
-        let cpus: Int? = wanted["cpus"].flatMap { Int($0.shown) }
-        if kind == .machines, differs("cpus"), let limit, let cpus, limit.cpus > cpus, !fixed.contains(where: differs) {
-            // A VM whose CPUs are changed in place loses a limit that is above them.
+        if kind == .machines, differs("cpus"), existing.fields["cpuLimit"] != nil, !fixed.contains(where: differs) {
+            // A VM whose CPUs are changed in place loses its limit.
             if wanted["cpuLimit"] == nil {
                 wanted["cpuLimit"] = .unset
                 fixed.remove("cpuLimit")

@@ -110,10 +110,7 @@ package struct MachineChange: Hashable, Sendable {
 
     /// Applies the options that need no check against the current VM. Validation reads them from the result.
     package func assignValues(to spec: inout MachineSpec) {
-        if let cpus {
-            spec.cpus = cpus
-            if let limit = spec.cpuLimit, limit.cpus > cpus { spec.cpuLimit = nil }
-        }
+        if let cpus { (spec.cpus, spec.cpuLimit) = (cpus, nil) }
         if let driver { spec.setDriver(driver) }
         if let memory { spec.memory = memory }
         if let restart { spec.restart = restart }

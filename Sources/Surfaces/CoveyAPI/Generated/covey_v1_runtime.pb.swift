@@ -177,11 +177,83 @@ package nonisolated struct Covey_V1_RuntimeOptions: @unchecked Sendable {
     set {_uniqueStorage()._volumeViews = newValue}
   }
 
+  /// What its processes may do inside the VM. Absent: Docker's defaults while it shares a kernel, otherwise everything.
+  package var confinement: Covey_V1_Confinement {
+    get {_storage._confinement ?? Covey_V1_Confinement()}
+    set {_uniqueStorage()._confinement = newValue}
+  }
+  /// Returns true if `confinement` has been explicitly set.
+  package var hasConfinement: Bool {_storage._confinement != nil}
+  /// Clears the value of `confinement`. Subsequent reads from it will return its default value.
+  package mutating func clearConfinement() {_uniqueStorage()._confinement = nil}
+
+  /// The mount points at which an empty volume does not get the image's files.
+  package var unseededPaths: [String] {
+    get {_storage._unseededPaths}
+    set {_uniqueStorage()._unseededPaths = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// What a container's processes may do inside their VM. The defaults are Docker's.
+package nonisolated struct Covey_V1_Confinement: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Limits capabilities, devices, paths and system calls also while the VM has its kernel to itself.
+  package var appliesAlone: Bool = false
+
+  /// Limits none of those four.
+  package var privileged: Bool = false
+
+  /// Names such as NET_ADMIN, or ALL.
+  package var addedCapabilities: [String] = []
+
+  /// Names such as NET_RAW, or ALL.
+  package var droppedCapabilities: [String] = []
+
+  /// Whether setuid programs and file capabilities give no rights.
+  package var noNewPrivileges: Bool = false
+
+  /// Leaves out the seccomp filter.
+  package var allowsAllSystemCalls: Bool = false
+
+  /// Further devices of the VM that it has, such as "/dev/fuse:rwm".
+  package var devices: [String] = []
+
+  /// Further devices that it may open, such as "c 10:229 rwm".
+  package var deviceRules: [String] = []
+
+  /// Whether `masked_paths` and `read_only_paths` take the place of the defaults.
+  package var replacesPaths: Bool = false
+
+  /// Paths below /proc and /sys that are hidden.
+  package var maskedPaths: [String] = []
+
+  /// Paths below /proc and /sys that are read-only.
+  package var readOnlyPaths: [String] = []
+
+  /// The most processes and threads that it may have.
+  package var pidsLimit: Int64 {
+    get {_pidsLimit ?? 0}
+    set {_pidsLimit = newValue}
+  }
+  /// Returns true if `pidsLimit` has been explicitly set.
+  package var hasPidsLimit: Bool {self._pidsLimit != nil}
+  /// Clears the value of `pidsLimit`. Subsequent reads from it will return its default value.
+  package mutating func clearPidsLimit() {self._pidsLimit = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _pidsLimit: Int64? = nil
 }
 
 /// One place at which a guest sees a volume, or a part of it. A volume that has views is mounted only through them.
@@ -306,6 +378,9 @@ package nonisolated struct Covey_V1_KernelSharing: Sendable {
   /// Clears the value of `pid`. Subsequent reads from it will return its default value.
   package mutating func clearPid() {self._pid = nil}
 
+  /// Whether it is a job that nothing is expected to join. Without mounts it starts faster, but takes no bind mount.
+  package var isTransient: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -326,7 +401,7 @@ package nonisolated struct Covey_V1_HeaderRule: Sendable {
 
   package var name: String = String()
 
-  /// `${secrets.NAME}` in it stands for a secret that has no hosts, or has this one. The rest is readable with vm:read.
+  /// `${secrets.NAME}` in it stands for a secret that has no hosts, or has this one. Reading it needs vm:use.
   package var value: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -362,7 +437,7 @@ fileprivate nonisolated let _protobuf_package = "covey.v1"
 
 nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RuntimeOptions"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}user\0\u{3}working_directory\0\u{1}hostname\0\u{1}tmpfs\0\u{1}ulimits\0\u{1}sysctls\0\u{3}stop_signal\0\u{3}no_init\0\u{3}extra_hosts\0\u{3}read_only_root\0\u{3}docker_socket\0\u{3}no_command\0\u{1}isolated\0\u{1}groups\0\u{1}resolver\0\u{3}reaches_host\0\u{3}kernel_sharing\0\u{1}secrets\0\u{1}headers\0\u{3}volume_views\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}user\0\u{3}working_directory\0\u{1}hostname\0\u{1}tmpfs\0\u{1}ulimits\0\u{1}sysctls\0\u{3}stop_signal\0\u{3}no_init\0\u{3}extra_hosts\0\u{3}read_only_root\0\u{3}docker_socket\0\u{3}no_command\0\u{1}isolated\0\u{1}groups\0\u{1}resolver\0\u{3}reaches_host\0\u{3}kernel_sharing\0\u{1}secrets\0\u{1}headers\0\u{3}volume_views\0\u{1}confinement\0\u{3}unseeded_paths\0")
 
   fileprivate class _StorageClass {
     var _user: String? = nil
@@ -385,6 +460,8 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
     var _secrets: [String] = []
     var _headers: [Covey_V1_HeaderRule] = []
     var _volumeViews: [Covey_V1_VolumeView] = []
+    var _confinement: Covey_V1_Confinement? = nil
+    var _unseededPaths: [String] = []
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -415,6 +492,8 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
       _secrets = source._secrets
       _headers = source._headers
       _volumeViews = source._volumeViews
+      _confinement = source._confinement
+      _unseededPaths = source._unseededPaths
     }
   }
 
@@ -453,6 +532,8 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
         case 18: try { try decoder.decodeRepeatedStringField(value: &_storage._secrets) }()
         case 19: try { try decoder.decodeRepeatedMessageField(value: &_storage._headers) }()
         case 20: try { try decoder.decodeRepeatedMessageField(value: &_storage._volumeViews) }()
+        case 21: try { try decoder.decodeSingularMessageField(value: &_storage._confinement) }()
+        case 22: try { try decoder.decodeRepeatedStringField(value: &_storage._unseededPaths) }()
         default: break
         }
       }
@@ -525,6 +606,12 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
       if !_storage._volumeViews.isEmpty {
         try visitor.visitRepeatedMessageField(value: _storage._volumeViews, fieldNumber: 20)
       }
+      try { if let v = _storage._confinement {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 21)
+      } }()
+      if !_storage._unseededPaths.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._unseededPaths, fieldNumber: 22)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -554,10 +641,101 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
         if _storage._secrets != rhs_storage._secrets {return false}
         if _storage._headers != rhs_storage._headers {return false}
         if _storage._volumeViews != rhs_storage._volumeViews {return false}
+        if _storage._confinement != rhs_storage._confinement {return false}
+        if _storage._unseededPaths != rhs_storage._unseededPaths {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_Confinement: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Confinement"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}applies_alone\0\u{1}privileged\0\u{3}added_capabilities\0\u{3}dropped_capabilities\0\u{3}no_new_privileges\0\u{3}allows_all_system_calls\0\u{1}devices\0\u{3}device_rules\0\u{3}replaces_paths\0\u{3}masked_paths\0\u{3}read_only_paths\0\u{3}pids_limit\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBoolField(value: &self.appliesAlone) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.privileged) }()
+      case 3: try { try decoder.decodeRepeatedStringField(value: &self.addedCapabilities) }()
+      case 4: try { try decoder.decodeRepeatedStringField(value: &self.droppedCapabilities) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.noNewPrivileges) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.allowsAllSystemCalls) }()
+      case 7: try { try decoder.decodeRepeatedStringField(value: &self.devices) }()
+      case 8: try { try decoder.decodeRepeatedStringField(value: &self.deviceRules) }()
+      case 9: try { try decoder.decodeSingularBoolField(value: &self.replacesPaths) }()
+      case 10: try { try decoder.decodeRepeatedStringField(value: &self.maskedPaths) }()
+      case 11: try { try decoder.decodeRepeatedStringField(value: &self.readOnlyPaths) }()
+      case 12: try { try decoder.decodeSingularInt64Field(value: &self._pidsLimit) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.appliesAlone != false {
+      try visitor.visitSingularBoolField(value: self.appliesAlone, fieldNumber: 1)
+    }
+    if self.privileged != false {
+      try visitor.visitSingularBoolField(value: self.privileged, fieldNumber: 2)
+    }
+    if !self.addedCapabilities.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.addedCapabilities, fieldNumber: 3)
+    }
+    if !self.droppedCapabilities.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.droppedCapabilities, fieldNumber: 4)
+    }
+    if self.noNewPrivileges != false {
+      try visitor.visitSingularBoolField(value: self.noNewPrivileges, fieldNumber: 5)
+    }
+    if self.allowsAllSystemCalls != false {
+      try visitor.visitSingularBoolField(value: self.allowsAllSystemCalls, fieldNumber: 6)
+    }
+    if !self.devices.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.devices, fieldNumber: 7)
+    }
+    if !self.deviceRules.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.deviceRules, fieldNumber: 8)
+    }
+    if self.replacesPaths != false {
+      try visitor.visitSingularBoolField(value: self.replacesPaths, fieldNumber: 9)
+    }
+    if !self.maskedPaths.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.maskedPaths, fieldNumber: 10)
+    }
+    if !self.readOnlyPaths.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.readOnlyPaths, fieldNumber: 11)
+    }
+    try { if let v = self._pidsLimit {
+      try visitor.visitSingularInt64Field(value: v, fieldNumber: 12)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_Confinement, rhs: Covey_V1_Confinement) -> Bool {
+    if lhs.appliesAlone != rhs.appliesAlone {return false}
+    if lhs.privileged != rhs.privileged {return false}
+    if lhs.addedCapabilities != rhs.addedCapabilities {return false}
+    if lhs.droppedCapabilities != rhs.droppedCapabilities {return false}
+    if lhs.noNewPrivileges != rhs.noNewPrivileges {return false}
+    if lhs.allowsAllSystemCalls != rhs.allowsAllSystemCalls {return false}
+    if lhs.devices != rhs.devices {return false}
+    if lhs.deviceRules != rhs.deviceRules {return false}
+    if lhs.replacesPaths != rhs.replacesPaths {return false}
+    if lhs.maskedPaths != rhs.maskedPaths {return false}
+    if lhs.readOnlyPaths != rhs.readOnlyPaths {return false}
+    if lhs._pidsLimit != rhs._pidsLimit {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -730,7 +908,7 @@ nonisolated extension Covey_V1_ResolverOptions: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Covey_V1_KernelSharing: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".KernelSharing"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}owner\0\u{1}network\0\u{1}ipc\0\u{1}pid\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}owner\0\u{1}network\0\u{1}ipc\0\u{1}pid\0\u{3}is_transient\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -742,6 +920,7 @@ nonisolated extension Covey_V1_KernelSharing: SwiftProtobuf.Message, SwiftProtob
       case 2: try { try decoder.decodeSingularStringField(value: &self._network) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self._ipc) }()
       case 4: try { try decoder.decodeSingularStringField(value: &self._pid) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.isTransient) }()
       default: break
       }
     }
@@ -764,6 +943,9 @@ nonisolated extension Covey_V1_KernelSharing: SwiftProtobuf.Message, SwiftProtob
     try { if let v = self._pid {
       try visitor.visitSingularStringField(value: v, fieldNumber: 4)
     } }()
+    if self.isTransient != false {
+      try visitor.visitSingularBoolField(value: self.isTransient, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -772,6 +954,7 @@ nonisolated extension Covey_V1_KernelSharing: SwiftProtobuf.Message, SwiftProtob
     if lhs._network != rhs._network {return false}
     if lhs._ipc != rhs._ipc {return false}
     if lhs._pid != rhs._pid {return false}
+    if lhs.isTransient != rhs.isTransient {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

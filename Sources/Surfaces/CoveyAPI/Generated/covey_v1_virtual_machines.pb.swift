@@ -807,6 +807,9 @@ package nonisolated struct Covey_V1_Program: Sendable {
 
   package var standardInput: Bool = false
 
+  /// Gives it all capabilities, whatever its VM's confinement says.
+  package var privileged: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -2151,6 +2154,9 @@ package nonisolated struct Covey_V1_SharedFolder: Sendable {
 
   /// The part of `host_path` that is mounted, with a leading slash; empty for all. The guest can reach the rest too.
   package var subpath: String = String()
+
+  /// Whether other VMs may write to it at the same time, although file locks do not span them.
+  package var noLock: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -3532,62 +3538,78 @@ package nonisolated struct Covey_V1_TerminalSize: Sendable {
   package init() {}
 }
 
-package nonisolated struct Covey_V1_ExecStart: Sendable {
+package nonisolated struct Covey_V1_ExecStart: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  package var tenant: String = String()
+  package var tenant: String {
+    get {_storage._tenant}
+    set {_uniqueStorage()._tenant = newValue}
+  }
 
   /// The exec's ID. A repeated request attaches to the existing exec.
-  package var requestID: String = String()
+  package var requestID: String {
+    get {_storage._requestID}
+    set {_uniqueStorage()._requestID = newValue}
+  }
 
-  package var name: String = String()
+  package var name: String {
+    get {_storage._name}
+    set {_uniqueStorage()._name = newValue}
+  }
 
   package var program: Covey_V1_Program {
-    get {_program ?? Covey_V1_Program()}
-    set {_program = newValue}
+    get {_storage._program ?? Covey_V1_Program()}
+    set {_uniqueStorage()._program = newValue}
   }
   /// Returns true if `program` has been explicitly set.
-  package var hasProgram: Bool {self._program != nil}
+  package var hasProgram: Bool {_storage._program != nil}
   /// Clears the value of `program`. Subsequent reads from it will return its default value.
-  package mutating func clearProgram() {self._program = nil}
+  package mutating func clearProgram() {_uniqueStorage()._program = nil}
 
   /// Runs the command in the background. The call ends once it has started.
-  package var detach: Bool = false
+  package var detach: Bool {
+    get {_storage._detach}
+    set {_uniqueStorage()._detach = newValue}
+  }
 
   package var size: Covey_V1_TerminalSize {
-    get {_size ?? Covey_V1_TerminalSize()}
-    set {_size = newValue}
+    get {_storage._size ?? Covey_V1_TerminalSize()}
+    set {_uniqueStorage()._size = newValue}
   }
   /// Returns true if `size` has been explicitly set.
-  package var hasSize: Bool {self._size != nil}
+  package var hasSize: Bool {_storage._size != nil}
   /// Clears the value of `size`. Subsequent reads from it will return its default value.
-  package mutating func clearSize() {self._size = nil}
+  package mutating func clearSize() {_uniqueStorage()._size = nil}
 
   /// The guest kills the command's process group after this time, which does not pass while the VM is paused or suspended.
   package var timeout: SwiftProtobuf.Google_Protobuf_Duration {
-    get {_timeout ?? SwiftProtobuf.Google_Protobuf_Duration()}
-    set {_timeout = newValue}
+    get {_storage._timeout ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_uniqueStorage()._timeout = newValue}
   }
   /// Returns true if `timeout` has been explicitly set.
-  package var hasTimeout: Bool {self._timeout != nil}
+  package var hasTimeout: Bool {_storage._timeout != nil}
   /// Clears the value of `timeout`. Subsequent reads from it will return its default value.
-  package mutating func clearTimeout() {self._timeout = nil}
+  package mutating func clearTimeout() {_uniqueStorage()._timeout = nil}
 
   /// With `detach`: streams the output, and lets the command run on if the call ends first.
-  package var follow: Bool = false
+  package var follow: Bool {
+    get {_storage._follow}
+    set {_uniqueStorage()._follow = newValue}
+  }
 
   /// Sets USER and LOGNAME. The default directory, and the base of a relative one, is the user's home instead of /.
-  package var login: Bool = false
+  package var login: Bool {
+    get {_storage._login}
+    set {_uniqueStorage()._login = newValue}
+  }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _program: Covey_V1_Program? = nil
-  fileprivate var _size: Covey_V1_TerminalSize? = nil
-  fileprivate var _timeout: SwiftProtobuf.Google_Protobuf_Duration? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 /// Input for a running process.
@@ -5498,7 +5520,7 @@ nonisolated extension Covey_V1_RestartPolicy: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Covey_V1_Program: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Program"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}arguments\0\u{1}environment\0\u{3}working_directory\0\u{1}user\0\u{1}terminal\0\u{3}standard_input\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}arguments\0\u{1}environment\0\u{3}working_directory\0\u{1}user\0\u{1}terminal\0\u{3}standard_input\0\u{1}privileged\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -5512,6 +5534,7 @@ nonisolated extension Covey_V1_Program: SwiftProtobuf.Message, SwiftProtobuf._Me
       case 4: try { try decoder.decodeSingularStringField(value: &self._user) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.terminal) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.standardInput) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.privileged) }()
       default: break
       }
     }
@@ -5540,6 +5563,9 @@ nonisolated extension Covey_V1_Program: SwiftProtobuf.Message, SwiftProtobuf._Me
     if self.standardInput != false {
       try visitor.visitSingularBoolField(value: self.standardInput, fieldNumber: 6)
     }
+    if self.privileged != false {
+      try visitor.visitSingularBoolField(value: self.privileged, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -5550,6 +5576,7 @@ nonisolated extension Covey_V1_Program: SwiftProtobuf.Message, SwiftProtobuf._Me
     if lhs._user != rhs._user {return false}
     if lhs.terminal != rhs.terminal {return false}
     if lhs.standardInput != rhs.standardInput {return false}
+    if lhs.privileged != rhs.privileged {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -7163,7 +7190,7 @@ nonisolated extension Covey_V1_ScratchDisk: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Covey_V1_SharedFolder: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".SharedFolder"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tag\0\u{3}host_path\0\u{1}path\0\u{3}read_only\0\u{1}uid\0\u{1}gid\0\u{1}groups\0\u{1}bind\0\u{1}subpath\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tag\0\u{3}host_path\0\u{1}path\0\u{3}read_only\0\u{1}uid\0\u{1}gid\0\u{1}groups\0\u{1}bind\0\u{1}subpath\0\u{3}no_lock\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -7180,6 +7207,7 @@ nonisolated extension Covey_V1_SharedFolder: SwiftProtobuf.Message, SwiftProtobu
       case 7: try { try decoder.decodeRepeatedUInt32Field(value: &self.groups) }()
       case 8: try { try decoder.decodeSingularBoolField(value: &self.bind) }()
       case 9: try { try decoder.decodeSingularStringField(value: &self.subpath) }()
+      case 10: try { try decoder.decodeSingularBoolField(value: &self.noLock) }()
       default: break
       }
     }
@@ -7213,6 +7241,9 @@ nonisolated extension Covey_V1_SharedFolder: SwiftProtobuf.Message, SwiftProtobu
     if !self.subpath.isEmpty {
       try visitor.visitSingularStringField(value: self.subpath, fieldNumber: 9)
     }
+    if self.noLock != false {
+      try visitor.visitSingularBoolField(value: self.noLock, fieldNumber: 10)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -7226,6 +7257,7 @@ nonisolated extension Covey_V1_SharedFolder: SwiftProtobuf.Message, SwiftProtobu
     if lhs.groups != rhs.groups {return false}
     if lhs.bind != rhs.bind {return false}
     if lhs.subpath != rhs.subpath {return false}
+    if lhs.noLock != rhs.noLock {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -9160,71 +9192,123 @@ nonisolated extension Covey_V1_ExecStart: SwiftProtobuf.Message, SwiftProtobuf._
   package static let protoMessageName: String = _protobuf_package + ".ExecStart"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}program\0\u{1}detach\0\u{1}size\0\u{1}timeout\0\u{1}follow\0\u{1}login\0")
 
+  fileprivate class _StorageClass {
+    var _tenant: String = String()
+    var _requestID: String = String()
+    var _name: String = String()
+    var _program: Covey_V1_Program? = nil
+    var _detach: Bool = false
+    var _size: Covey_V1_TerminalSize? = nil
+    var _timeout: SwiftProtobuf.Google_Protobuf_Duration? = nil
+    var _follow: Bool = false
+    var _login: Bool = false
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _tenant = source._tenant
+      _requestID = source._requestID
+      _name = source._name
+      _program = source._program
+      _detach = source._detach
+      _size = source._size
+      _timeout = source._timeout
+      _follow = source._follow
+      _login = source._login
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
-      case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
-      case 4: try { try decoder.decodeSingularMessageField(value: &self._program) }()
-      case 5: try { try decoder.decodeSingularBoolField(value: &self.detach) }()
-      case 6: try { try decoder.decodeSingularMessageField(value: &self._size) }()
-      case 7: try { try decoder.decodeSingularMessageField(value: &self._timeout) }()
-      case 8: try { try decoder.decodeSingularBoolField(value: &self.follow) }()
-      case 9: try { try decoder.decodeSingularBoolField(value: &self.login) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._tenant) }()
+        case 2: try { try decoder.decodeSingularStringField(value: &_storage._requestID) }()
+        case 3: try { try decoder.decodeSingularStringField(value: &_storage._name) }()
+        case 4: try { try decoder.decodeSingularMessageField(value: &_storage._program) }()
+        case 5: try { try decoder.decodeSingularBoolField(value: &_storage._detach) }()
+        case 6: try { try decoder.decodeSingularMessageField(value: &_storage._size) }()
+        case 7: try { try decoder.decodeSingularMessageField(value: &_storage._timeout) }()
+        case 8: try { try decoder.decodeSingularBoolField(value: &_storage._follow) }()
+        case 9: try { try decoder.decodeSingularBoolField(value: &_storage._login) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.tenant.isEmpty {
-      try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 1)
-    }
-    if !self.requestID.isEmpty {
-      try visitor.visitSingularStringField(value: self.requestID, fieldNumber: 2)
-    }
-    if !self.name.isEmpty {
-      try visitor.visitSingularStringField(value: self.name, fieldNumber: 3)
-    }
-    try { if let v = self._program {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
-    } }()
-    if self.detach != false {
-      try visitor.visitSingularBoolField(value: self.detach, fieldNumber: 5)
-    }
-    try { if let v = self._size {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
-    } }()
-    try { if let v = self._timeout {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
-    } }()
-    if self.follow != false {
-      try visitor.visitSingularBoolField(value: self.follow, fieldNumber: 8)
-    }
-    if self.login != false {
-      try visitor.visitSingularBoolField(value: self.login, fieldNumber: 9)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._tenant.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._tenant, fieldNumber: 1)
+      }
+      if !_storage._requestID.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._requestID, fieldNumber: 2)
+      }
+      if !_storage._name.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._name, fieldNumber: 3)
+      }
+      try { if let v = _storage._program {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+      } }()
+      if _storage._detach != false {
+        try visitor.visitSingularBoolField(value: _storage._detach, fieldNumber: 5)
+      }
+      try { if let v = _storage._size {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
+      } }()
+      try { if let v = _storage._timeout {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+      } }()
+      if _storage._follow != false {
+        try visitor.visitSingularBoolField(value: _storage._follow, fieldNumber: 8)
+      }
+      if _storage._login != false {
+        try visitor.visitSingularBoolField(value: _storage._login, fieldNumber: 9)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_ExecStart, rhs: Covey_V1_ExecStart) -> Bool {
-    if lhs.tenant != rhs.tenant {return false}
-    if lhs.requestID != rhs.requestID {return false}
-    if lhs.name != rhs.name {return false}
-    if lhs._program != rhs._program {return false}
-    if lhs.detach != rhs.detach {return false}
-    if lhs._size != rhs._size {return false}
-    if lhs._timeout != rhs._timeout {return false}
-    if lhs.follow != rhs.follow {return false}
-    if lhs.login != rhs.login {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._tenant != rhs_storage._tenant {return false}
+        if _storage._requestID != rhs_storage._requestID {return false}
+        if _storage._name != rhs_storage._name {return false}
+        if _storage._program != rhs_storage._program {return false}
+        if _storage._detach != rhs_storage._detach {return false}
+        if _storage._size != rhs_storage._size {return false}
+        if _storage._timeout != rhs_storage._timeout {return false}
+        if _storage._follow != rhs_storage._follow {return false}
+        if _storage._login != rhs_storage._login {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
