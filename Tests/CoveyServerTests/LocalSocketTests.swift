@@ -74,8 +74,12 @@ import Testing
                 for _ in 0..<4 { try await client.write(fitting) }
                 try await client.write(.message([UInt8](repeating: 0, count: 3 << 20)))
             }
-            for _ in 0..<4 { #expect(try await server.read() == fitting) }
-            #expect(await #expect(throws: RPCError.self) { try await server.read() }?.code == .resourceExhausted)
+            for _ in 0..<4 {
+                let frame = try await server.read()
+                #expect(frame == fitting)
+            }
+            let refusal = await #expect(throws: RPCError.self) { try await server.read() }
+            #expect(refusal?.code == .resourceExhausted)
             writing.cancel()
             _ = await writing.result
         }

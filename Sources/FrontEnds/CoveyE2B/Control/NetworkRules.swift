@@ -18,7 +18,9 @@ enum NetworkRules {
         if !allowsInternet || denied.contains(everything) {
             guard allowed.contains(everything) else { return rules.isEmpty ? .closed : .only(rules) }
             // That overrides only what is denied of IPv4.
-            let six: [AddressBlock] = denied.compactMap { AddressBlock($0) }.filter(\.address.isVersion6)
+            let six: [AddressBlock] = denied.compactMap { AddressBlock($0) }.filter {
+                $0.description.contains(":" as Character)
+            }
             return six.isEmpty ? .open : .except(six, allowed: allowed.compactMap { AddressBlock($0) })
         }
         if denied.isEmpty { return nil }
