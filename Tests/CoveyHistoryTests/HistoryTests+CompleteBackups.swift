@@ -227,7 +227,7 @@ extension HistoryTests {
             #expect(try await scenario.attempt(line).error.contains("a pack is missing"))
             #expect(try await scenario.machine("db").metadata.id == old)
             try scenario.simulated.backups.beforeRead.set { _ in }
-            try await scenario.covey("vm create --name outsider \(Scenario.size) --share \(data):/data img")
+            try await scenario.covey("vm create --name outsider \(Scenario.size) --share \(data):/data:nolock img")
             #expect(try await scenario.covey(line, exits: 4).contains("vm outsider uses"))
             try await scenario.covey("rm -f outsider")
             #expect(try await scenario.attempt("\(line) --no-start").error.contains("data.aside-1"))

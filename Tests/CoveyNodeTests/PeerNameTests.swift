@@ -10,7 +10,7 @@ import Testing
 
     private func interface(_ name: String, _ number: UInt32, aliases: [String] = []) -> HostedInterface {
         HostedInterface(
-            key: InterfaceKey(machine: MachineID(time: Self.time, random: (2, UInt64(number))), index: 0), name: name,
+            key: InterfaceKey(machine: MachineID(time: Self.time, random: (UInt64(number), 0)), index: 0), name: name,
             tenant: "team", network: networkID, mac: MACAddress(bits: UInt64(number)),
             address: IPv4Address(bits: 0x0A01_0000 | number), owner: 0, aliases: aliases)
     }

@@ -20,7 +20,7 @@ ATTEMPTS = """
     try cgroup 'echo max >/sys/fs/cgroup/pids.max'
     try firmware 'ls /sys/firmware/*'
     try namespace 'unshare -U true'
-    try link 'ip link set lo up'
+    try link 'ip link set lo mtu 60000 && ip link set lo mtu 65536'
     rm -f /dev/own; true
 """
 

@@ -261,7 +261,7 @@ class Restrictions(Case):
         run("covey vm create --no-start --name holder -e PASSWORD=hunter2 busybox:latest")
 
         def seen_by(role):
-            token = run(f"covey token create {role} --role {role}")
+            token = run(f"covey token create {role} --role {role} --allow all")
             self.addCleanup(run, f"covey token rm {role}")
             remote = os.environ | {"COVEY_HOST": "https://localhost:7443", "COVEY_TOKEN": token}
             calls = ("vm inspect holder", "ps -a", "events")

@@ -81,7 +81,7 @@ import Testing
         #expect(carriers.contains("covey.v1.VirtualMachines/Watch"))
     }
 
-    @Test("a viewer gets the names, an operator the values too, and a placeholder is not stored")
+    @Test("a viewer gets the names, an operator the values too, and a hidden value is not stored")
     func roles() async throws {
         try await TestCluster.with(nodes: 2) { cluster in
             let viewer = try await cluster.token("viewer")
@@ -114,7 +114,7 @@ import Testing
                     _ = try await client.machines.update("db", change)
                 }
             }
-            #expect(error?.message.contains("placeholder") == true)
+            #expect(error?.message.contains("a caller without vm:use gets") == true)
         }
     }
 }
