@@ -286,7 +286,7 @@ package final class NodeAgent: Sendable {
         var resting: [MachineContext] = []
         for machine in machines {
             let vm = serve(machine.metadata.id, &group)
-            let mayStart = machine.spec.startAtBoot || machine.spec.hold != nil
+            let mayStart = machine.startsAtBoot || machine.spec.hold != nil
             if machine.isAtRest(at: node.clock.now()), !mayStart { resting.append(vm) } else { vm.post(Reconcile()) }
         }
         group.addTask { [resting] in try await self.wakeGradually(resting) }

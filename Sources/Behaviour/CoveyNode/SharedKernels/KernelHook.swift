@@ -36,7 +36,9 @@ struct KernelHook: PrestartHook, GuestConfigurationHook, ReconcileHook {
             hasRoom = try await RunRecord.read(of: vm.id, on: vm.node)?.room != nil
             hasGroup = try await RunMounts.read(vm.id, run.generation, on: vm.node)?.hasGroup == true
         }
-        let options: Confinement = machine.spec.runtime?.confinement ?? Confinement()
+        let stated: Confinement? = machine.spec.runtime?.confinement ?? Confinement(requestedFor: machine.spec)
+        if abilities.contains(.confinement) { configuration.runtime?.confinement = stated }
+        let options: Confinement = stated ?? Confinement()
         let mayShare: Bool = hasGroup || machine.spec.hasJoinableMounts
         if !abilities.contains(.confinement) {
             let skipsImage: Bool = machine.spec.runtime?.unseededPaths.isEmpty == false

@@ -48,7 +48,11 @@ struct HostShutdown: Sendable {
             }
         }
         let held = try await machines().filter { $0.spec.hold != nil && !$0.spec.deleting }
-        try await change(held) { $0.hold = nil }
+        try await change(held.filter { !$0.needsStartAfterCancel }) { $0.hold = nil }
+        try await change(held.filter { $0.needsStartAfterCancel }) { spec in
+            if spec.hold != nil, spec.wanted != .stopped { spec.startRequest += 1 }
+            spec.hold = nil
+        }
         for machine in held { try await report(MachineShutdown(machine, isDone: true)) }
     }
 
@@ -231,7 +235,19 @@ extension VirtualMachine {
     /// One that sleeps would fail over, or wake after the boot.
     fileprivate var needsShutdown: Bool {
         if spec.sleeps, spec.isHighlyAvailable || spec.onHostShutdown == .stayDown { return true }
+        // A cancellation must not start a container that has stayed down since an earlier reboot.
+        if status.phase.hasEnded, status.lastEnd == .hostDown, !willRunAgain { return false }
         return !status.phase.hasEnded || spec.wanted != .stopped && !spec.deleting
+    }
+
+    /// Whether it is a container that the shutdown stops, and that its restart policy would keep down as after a reboot.
+    fileprivate var needsStartAfterCancel: Bool {
+        guard !spec.removeWhenStopped, spec.startRequest <= status.observedStart else { return false }
+        if status.phase.hasEnded { return status.lastEnd == .hostDown && spec.staysDownByPolicy(status) }
+        // Its command may yet exit without an error.
+        var ended: MachineStatus = status
+        ended.exitCode = 0
+        return spec.staysDownByPolicy(ended)
     }
 
     fileprivate var isOnItsWay: Bool { pendingMigration != nil || spec.service?.evicted == true }
