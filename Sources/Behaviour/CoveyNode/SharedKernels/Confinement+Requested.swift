@@ -37,7 +37,7 @@ private struct SavedRequest: Decodable {
 }
 
 extension Confinement {
-    /// The rights that a container was created with, if an earlier release has stored them only with its client's request.
+    /// The rights that a container was created with, where only its client's request has them.
     /// Nil if they are the defaults.
     init?(requestedFor spec: MachineSpec) {
         guard let text = spec.annotations?[MachineSpec.containerAnnotation],

@@ -240,7 +240,7 @@ extension VirtualMachine {
         return !status.phase.hasEnded || spec.wanted != .stopped && !spec.deleting
     }
 
-    /// Whether it is a container that the shutdown stops, and that its restart policy would keep down as after a reboot.
+    /// Whether it is a container that the shutdown stops, and that its restart policy would keep down.
     fileprivate var needsStartAfterCancel: Bool {
         guard !spec.removeWhenStopped, spec.startRequest <= status.observedStart else { return false }
         if status.phase.hasEnded { return status.lastEnd == .hostDown && spec.staysDownByPolicy(status) }
