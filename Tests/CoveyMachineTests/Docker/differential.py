@@ -21,7 +21,7 @@ from support import HERE, Case, eventually, run
 # The differences that are meant, as the manual lists them, and how a comparison allows for each.
 MEANT = {
     "a container that writes to the mounts of two VMs, or does not fit": "both engines get the remedy, and a new try",
-    "a container that reads the volumes of two VMs": "its mounts are not compared",
+    "a container that reads the volumes of two VMs": "one that stays gets the remedy too, and a job is compared",
     "locks in a bind mount of two groups, or on a file that was open before its writer joined": "they are not compared after a warning",
     "locks in a bind mount that no running container writes to": "they are not compared",
     "`update --memory`": "a container is stopped for it",
@@ -117,8 +117,7 @@ def allowances(root):
                 hidden.append(f"{name}: mount locks {share['path']}/{file.relative_to(share['hostPath'])} ")
     for vm in vms:
         conditions = [condition["type"] for condition in vm["status"]["conditions"]]
-        if "VolumeCopies" in conditions:
-            hidden.append(f"{vm['metadata']['name']}: mount ")
+        assert "VolumeCopies" not in conditions, f"{vm['metadata']['name']} is no job, and reads copies"
         if "SeparateLocks" in conditions:
             hidden.append(r"\S+ mount locks ")
     return hidden
@@ -195,7 +194,10 @@ class Differential(Case):
                 lines += self.covey.look(names, hidden)
                 continue
             result, error = self.covey.perform(step)
-            if extra := remedy(step, error):
+            # A container has up to three mounts, and each can be the reason for a refusal.
+            for _ in range(3):
+                if not (extra := remedy(step, error)):
+                    break
                 print(f"refused: {error.strip()}")
                 for each in extra:
                     # dockerd has not been sent the refused step, and so has nothing to remove.

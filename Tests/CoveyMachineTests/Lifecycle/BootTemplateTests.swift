@@ -166,14 +166,15 @@ struct BootTemplateTests {
         let (directory, others) = ("\(host.root)-share", try files(host))
         try makeFolder(directory)
         defer { try? removeTree(directory) }
-        try await miss(host) { try await create(host, "s1", "--share", "\(directory):/src") }
-        #expect(try await create(host, "s2", "--share", "\(directory):/src", "--volume", "a:/a"))
+        let share = "\(directory):/src:nolock"
+        try await miss(host) { try await create(host, "s1", "--share", share) }
+        #expect(try await create(host, "s2", "--share", share, "--volume", "a:/a"))
         try await host.succeed("exec", "s2", "cp", "/a/f", "/src/f")
         #expect(try readText("\(directory)/f") == "one\n")
         // With its old modification time, so that only the VMM notices.
         let damage = #"cd "$1" && touch -r state time && echo x | dd of=state conv=notrunc && touch -r time state"#
         _ = try await runScript(damage, try #require(try files(host).first { !others.contains($0) }))
-        #expect(try await !create(host, "s3", "--share", "\(directory):/src"))
+        #expect(try await !create(host, "s3", "--share", share))
         #expect(try await host.guest("s3", "cat /src/f").text == "one\n")
         try await host.succeed("vm", "rm", "-f", "s1", "s2", "s3")
     }

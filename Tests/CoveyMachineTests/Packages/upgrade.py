@@ -21,6 +21,7 @@ CHECKOUT = HERE.parents[2]
 COMPOSE = 'eval "$(covey docker env)"; docker compose'
 DB = "$(covey vm ls -q -l covey.service=db)"
 DIAGNOSIS = f"covey vm explain {DB}; covey logs {DB} 2>&1 | tail -30; covey logs --console {DB} 2>&1 | tail -60"
+DOCKERS_CAPABILITIES = "00000000a80425fb"
 SITES = HERE.parent / "Internet/sites.py"
 # Task N writes over one connection until more than N nodes are upgraded, so each upgrade meets running and queued tasks.
 TASKS = 5
@@ -158,11 +159,16 @@ class Upgrade(unittest.TestCase):
         before = self.runs()
         self.assertEqual(self.a.sh(f"{COMPOSE} up -d; {COMPOSE} ps -q"), self.containers)
         self.assertEqual(self.runs(), before)
-        for command in ("restart", "up -d --force-recreate"):
+        # An agent that cannot confine containers takes no new member, so their shared VM has to end first.
+        self.a.sh(f"{COMPOSE} stop")
+        for command in ("start", "restart", "up -d --force-recreate"):
             self.a.sh(f"{COMPOSE} {command}")
             eventually(lambda: self.redis("get basket") == "apples")
             self.assertEqual(self.a.sh(f"{COMPOSE} exec web cat /var/www/html/index.html"), "shop")
             self.check_shared_vm()
+            for name in ("web", "cache", "reader"):
+                rights = self.a.sh(f"{COMPOSE} exec {name} grep CapBnd /proc/self/status")
+                self.assertEqual(rights.split(), ["CapBnd:", DOCKERS_CAPABILITIES], (command, name))
         self.a.sh(f"{COMPOSE} down -v")
 
     def check_sandbox(self):
