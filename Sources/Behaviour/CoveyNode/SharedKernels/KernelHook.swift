@@ -42,12 +42,13 @@ struct KernelHook: PrestartHook, GuestConfigurationHook, ReconcileHook {
         let mayShare: Bool = hasGroup || machine.spec.hasJoinableMounts
         if !abilities.contains(.confinement) {
             let skipsImage: Bool = machine.spec.runtime?.unseededPaths.isEmpty == false
-            if options.restrictsAlone || skipsImage || mayShare && !options.privileged {
+            // A member that asks for nothing has to be able to restart beside the others, which have all rights too.
+            if options.restrictsAlone || skipsImage {
                 throw CoveyError.agentTooOld(
                     to: "confine a container",
                     remedy: hasJoined
                         ? "stop the containers of the VM that it joins, and start them again"
-                        : "import the kernel again: covey kernel import")
+                        : "restart the container")
             }
             // Such an agent can give only the first member a cgroup.
             if hasJoined { return }
