@@ -26,9 +26,11 @@ private func block(_ text: String) -> String { "-----BEGIN CERTIFICATE-----\n\(t
 
     private func certificates(_ path: String?) -> [String] { PEM.certificates(in: TrustFile.read(path ?? "")) }
 
+    /// It writes only below the test's directory, whatever the settings of this host name.
     private func trust(_ loop: EventLoop, isOwn: Bool = true, watching: String? = nil) -> GuestTrust {
         let trust = GuestTrust(
-            loop: loop, directory: "\(root)/run", findStore: { [store] in store }, isOwn: { _ in isOwn },
+            loop: loop, directory: "\(root)/run", findStore: { [store] in store },
+            isOwn: { [root] in isOwn && $0.hasPrefix(root + "/") },
             watching: watching)
         trust.install([c])
         return trust
