@@ -44,7 +44,8 @@ import Testing
         for start in ["--snapshot s", "--pool p"] {
             let (source, request) = try parsed("\(start) \(option)")
             let error = #expect(throws: CoveyError.self) { try source.check(request) }
-            #expect(error?.message.split(separator: ":").contains { $0.contains("not by") && $0.contains(flag) } == true)
+            #expect(
+                error?.message.split(separator: ":").contains { $0.contains("not by") && $0.contains(flag) } == true)
         }
     }
 
