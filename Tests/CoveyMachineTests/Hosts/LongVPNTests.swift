@@ -7,7 +7,7 @@ struct LongVPNTests {
     private static let project = """
         services:
           web:
-            image: busybox
+            image: site:1
             pull_policy: never
             command: [sh, -c, "mkdir -p /www && echo hello >/www/x && exec busybox httpd -f -p 80 -h /www"]
             stop_signal: SIGKILL
@@ -28,6 +28,7 @@ struct LongVPNTests {
             try await TestHost.with(configuration: configuration, in: network, kernel: true, templates: false) { host in
                 if !comeFirst { try await network.succeed(connect) }
                 try await host.create("plain")
+                try await host.succeed("image", "tag", "busybox", "site:1")
                 if !comeFirst {
                     // A daemon remembers the routes for a few seconds.
                     try await host.stopDaemon()
