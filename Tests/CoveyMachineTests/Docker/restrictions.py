@@ -259,9 +259,10 @@ class Restrictions(Case):
 
     def test_a_viewer_sees_no_value(self):
         run("covey vm create --no-start --name holder -e PASSWORD=hunter2 busybox:latest")
+        run("covey tenant set default --allow all")
 
         def seen_by(role):
-            token = run(f"covey token create {role} --role {role} --allow all")
+            token = run(f"covey token create {role} --role {role}")
             self.addCleanup(run, f"covey token rm {role}")
             remote = os.environ | {"COVEY_HOST": "https://localhost:7443", "COVEY_TOKEN": token}
             calls = ("vm inspect holder", "ps -a", "events")
