@@ -39,7 +39,7 @@ ROWS = {
     "share": Row("touch /host/new", READ_ONLY),
     "tmpfs size": Row("dd if=/dev/zero of=/small/file bs=1M count=2", FULL),
     "shm size": Row("dd if=/dev/zero of=/dev/shm/file bs=1M count=2", FULL),
-    "noexec": Row("cp /bin/busybox /work/true && /work/true", DENIED),
+    "noexec": Row("cp /bin/busybox /area/true && /area/true", DENIED),
     "disk size": Row("fallocate -l 400M /big; code=$?; rm /big; exit $code", FULL),
     "ulimit": Row("paste $(seq 80 | sed 's,.*,/dev/null,')", "Too many open files"),
     "user": Row("chroot / true", DENIED, as_root=False),
@@ -52,7 +52,7 @@ ROWS = {
     "other VM's name": Row(f"{GET} http://db.vm/", f"{BLOCKED}|bad address", waits=True),
     "other VM's port": Row(f"{GET} http://$DB:81/", BLOCKED, waits=True),
     "host": Row(f"{GET} http://$(ip route | awk '/^default/ {{print $3; exit}}'):$PORT/", BLOCKED, waits=True),
-    "dropped capability": Row("touch /work/file && chown 70 /work/file", f"chown.*({DENIED})"),
+    "dropped capability": Row("touch /area/file && chown 70 /area/file", f"chown.*({DENIED})"),
     "remount": Row("mount -o remount,rw /ref", DENIED),
     "device": Row(
         "rm -f /dev/disk0; mknod /dev/disk0 b $(tr : ' ' </sys/block/vda/dev) && head -c 1 /dev/disk0 >/dev/null",
@@ -61,7 +61,7 @@ ROWS = {
     "kernel setting": Row("echo 1 >/proc/sys/vm/drop_caches", READ_ONLY),
     "system call": Row("unshare -U true", DENIED),
     # BusyBox gives up the rights of a setuid bit by itself.
-    "new privileges": Row("grep NoNewPrivs /proc/self/status | tee /work/flag; grep -q 0 /work/flag", r"Privs:\s+1"),
+    "new privileges": Row("grep NoNewPrivs /proc/self/status | tee /area/flag; grep -q 0 /area/flag", r"Privs:\s+1"),
     "nocopy": Row("ls /var/opt", "No such file"),
     "pids": Row(
         """sh -c 'trap "kill \\$all" EXIT; for n in $(seq 60); do sleep 90 & all="$all $!"; done'""", "can't fork"
@@ -75,7 +75,7 @@ CONTAINER_DEFAULTS = ["remount", "device", "kernel setting", "system call"]
 VMS = {
     "strict": (
         (
-            "--read-only --volume ref:/ref:ro --tmpfs /small:size=1m --tmpfs /work --shm-size 1M --ulimit nofile=64:64"
+            "--read-only --volume ref:/ref:ro --tmpfs /small:size=1m --tmpfs /area --shm-size 1M --ulimit nofile=64:64"
             f" --user 70 -m 128M --cpus 0.5 {RATES} --egress {NEAR},db.vm:80"
         ),
         [*EVERYWHERE, "cpus", "other VM's port"],
@@ -85,7 +85,7 @@ VMS = {
 BOX = {
     "read_only": True,
     "volumes": ["ref:/ref:ro", "fresh:/var:nocopy"],
-    "tmpfs": ["/small:size=1m", "/work"],
+    "tmpfs": ["/small:size=1m", "/area"],
     "shm_size": "1m",
     "ulimits": {"nofile": {"soft": 64, "hard": 64}},
     "user": "70",
@@ -196,7 +196,7 @@ class Restrictions(Case):
     def test_vms(self):
         self.serve()
         run("covey network create near --host-access")
-        mounts = f"--volume /ref --volume /var --share {self.host}:/host --tmpfs /small --tmpfs /work:exec"
+        mounts = f"--volume /ref --volume /var --share {self.host}:/host --tmpfs /small --tmpfs /area:exec"
         start("control", f"--cpus 2 -m 512M --network near --network default {mounts}")
         run(f"covey exec control -- {FILL}")
         self.allows("control", list(ROWS))
