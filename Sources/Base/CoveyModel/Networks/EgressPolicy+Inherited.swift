@@ -6,7 +6,7 @@ extension EgressPolicy {
     /// - Parameters:
     ///   - former: The policies of the networks that it had, in their order.
     ///   - present: Those of the networks that take their places; nil for one that does not exist yet.
-    /// - Returns: Nil if the VM can go on inheriting.
+    /// - Returns: Nil if the VM can keep inheriting.
     package static func kept(from former: [EgressPolicy], on present: [EgressPolicy?]) -> EgressPolicy? {
         guard let first = former.first, first != .open else { return nil }
         for (old, new) in zip(former, present) where old != .open {

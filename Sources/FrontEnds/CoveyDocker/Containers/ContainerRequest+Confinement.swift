@@ -68,7 +68,7 @@ extension ContainerRequest {
     }
 
     private func add(securityOption option: String, to options: inout Confinement) throws {
-        // Older clients separate the value with a colon.
+        // Compose files separate the value with a colon.
         let name: String = String(option.prefix { $0 != "=" && $0 != ":" })
         let value: String = String(option.dropFirst(name.count + 1))
         switch (name, value) {
